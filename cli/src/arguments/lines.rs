@@ -25,6 +25,9 @@ pub(crate) struct TemplateOptions {
     /// The key or column that has the text.
     #[arg(long, value_name = "KEY")]
     pub message_key: Option<String>,
+    /// The key or column that has the type, such as the name of an event.
+    #[arg(long, value_name = "KEY")]
+    pub type_key: Option<String>,
     /// Whether stack traces and indented lines are joined with their message: auto or off [default: auto, but off for
     /// the format `lines`].
     #[arg(long, value_name = "MODE")]
@@ -77,7 +80,7 @@ impl TemplateOptions {
         input
     }
 
-    /// Returns the keys for time, severity and message that the options name.
+    /// Returns the keys for time, severity, message and type that the options name.
     pub(crate) fn keys(&self) -> Keys {
         self.override_keys(Keys::default())
     }
@@ -87,6 +90,7 @@ impl TemplateOptions {
         keys.time = self.time_key.clone().or(keys.time);
         keys.severity = self.severity_key.clone().or(keys.severity);
         keys.message = self.message_key.clone().or(keys.message);
+        keys.r#type = self.type_key.clone().or(keys.r#type);
         keys.severity_scale = self.severity_scale.or(keys.severity_scale);
         keys
     }

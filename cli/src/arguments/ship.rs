@@ -77,6 +77,7 @@ fn key_and_value(text: &str) -> Result<(String, String), InvalidValue> {
     mut_arg("severity_scale", |scale| scale.requires("input_format")),
     mut_arg("severity_key", |key| key.requires("input_format")),
     mut_arg("message_key", |key| key.requires("input_format")),
+    mut_arg("type_key", |key| key.requires("input_format")),
 )]
 pub(crate) struct ReplayOptions {
     /// host:port, [::1]:port or unix:/path.

@@ -100,13 +100,10 @@ pub(crate) fn start(
 fn follow_retention(supervised: Arc<Mutex<Supervised>>, reloader: &Reloader) {
     reloader.add(move |change| {
         let supervised = Arc::clone(&supervised);
-        let Settings { retention, messages_by_service, shorter_by_service, max_bytes, .. } =
-            change.config.warehouse.settings.clone();
+        let Settings { retention, max_bytes, .. } = change.config.warehouse.settings.clone();
         let apply = move || {
             let Supervised { job, input } = &mut *supervised.lock();
             job.config.settings.retention = retention;
-            job.config.settings.messages_by_service = messages_by_service;
-            job.config.settings.shorter_by_service = shorter_by_service;
             job.config.settings.max_bytes = max_bytes;
             *input = None;
         };

@@ -95,7 +95,7 @@ impl Rules {
         // The fields that rules have written, and that a privacy rule may cover.
         let mut written = Vec::new();
         let service = if self.privacy.is_empty() { None } else { row.field(service::FIELD) };
-        let former = Former { logger: row.logger, service, payload: row.payload };
+        let former = Former { r#type: row.r#type, logger: row.logger, service, payload: row.payload };
 
         for (filter, rule) in &self.message_rules {
             let decide = |seen: &Row<'_>| rule.decide(filter, seen, *drops);
@@ -136,10 +136,11 @@ impl Rules {
                 continue;
             }
 
-            // Apply the privacy rules of both the former and the current logger to all fields written so far. The row
-            // keeps its uncovered values, and the covered message is rebuilt from the row after each rule.
+            // Apply the privacy rules of the former and the current type and logger to all fields written so far. The
+            // row keeps its uncovered values, and the covered message is rebuilt from the row after each rule.
             let former_service = service::rules().of_message(former.logger, former.service);
-            let scope = Scope { types: &[row.r#type], loggers: &[former.logger, former_service, row.logger] };
+            let scope =
+                Scope { types: &[former.r#type, row.r#type], loggers: &[former.logger, former_service, row.logger] };
             match self.privacy.cover(row, &written, scope, &mut []) {
                 Ok(message) => verdict = Verdict::Covered(Box::new(message)),
                 Err(reason) => return Verdict::Rejected(reason),
@@ -152,12 +153,13 @@ impl Rules {
         self.cover_new_columns(verdict, row, former)
     }
 
-    /// Applies the privacy rules again if rules have given the row another logger or service, or a payload from a
-    /// field.
+    /// Applies the privacy rules again if rules have given the row another type, logger or service, or a payload
+    /// from a field.
     fn cover_new_columns<'r>(&self, verdict: Verdict<'r>, row: &Row<'_>, former: Former<'_>) -> Verdict<'r> {
         // A part of the original payload has already been through the privacy rules for payloads.
         let has_new_payload = !former.payload.contains(row.payload);
-        if !has_new_payload && row.logger == former.logger && row.field(service::FIELD) == former.service {
+        let names = (row.r#type, row.logger, row.field(service::FIELD));
+        if !has_new_payload && names == (former.r#type, former.logger, former.service) {
             return verdict;
         }
         let mut message = if let Verdict::Covered(message) = verdict { message } else { Box::new(row.to_message()) };
@@ -256,8 +258,8 @@ impl Rule {
         }
     }
 
-    /// Sets a message's payload, time and logger, and removes the fields that they are taken from. Returns false if the
-    /// row is unchanged.
+    /// Sets a message's payload, time, logger and type, and removes the fields that they are taken from. Returns false
+    /// if the row is unchanged.
     fn set_columns<'a>(&'a self, row: &mut Row<'a>) -> bool {
         let mut is_changed = false;
         if let Some(key) = &self.payload_from
@@ -274,26 +276,35 @@ impl Rule {
             take(row, key);
             is_changed = true;
         }
-        if let Some(key) = &self.logger_from
-            && let Some(name) = row.field(key).filter(|name| !name.is_empty() && name.len() <= NAME_BYTES_MAX)
-        {
+        if let Some(name) = take_name(row, self.logger_from.as_deref()).or(self.logger.as_deref()) {
             row.logger = name;
-            take(row, key);
             is_changed = true;
-        } else if let Some(name) = &self.logger {
-            row.logger = name;
+        }
+        if let Some(name) = take_name(row, self.type_from.as_deref()).or(self.r#type.as_deref()) {
+            row.r#type = name;
             is_changed = true;
         }
         is_changed
     }
 }
 
+/// Removes the field with this key and returns its value, if that can be the name of a logger or a type.
+fn take_name<'a>(row: &mut Row<'a>, key: Option<&str>) -> Option<&'a str> {
+    let key = key?;
+    let name = row.field(key).filter(|name| !name.is_empty() && name.len() <= NAME_BYTES_MAX)?;
+    take(row, key);
+    Some(name)
+}
+
+/// True if `key` is `outer`, a repetition of it, or nested in it.
+pub(super) fn is_within(key: &str, outer: &str) -> bool {
+    key.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[', '#']))
+}
+
 /// Removes a field with its repetitions and nested fields: for `user`, also `user#2`, `user.id` and `user[0]`. Returns
 /// false if the row has no such field.
 fn remove(row: &mut Row<'_>, key: &str) -> bool {
-    let is_kept = |(known, _): &(&str, &str)| {
-        !known.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[', '#']))
-    };
+    let is_kept = |(known, _): &(&str, &str)| !is_within(known, key);
     let count = row.own.len() + row.shared.len();
     row.own.retain(is_kept);
     // Copy the shared fields only if one is removed. While they are borrowed, the row shares its stream with other

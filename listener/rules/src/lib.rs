@@ -1,12 +1,12 @@
-//! Intake rules, which drop and change messages and spans. This crate also holds the constant fields of the listener
-//! and of each input. Rules run before the journal, so a replay does not need them.
+//! Intake rules, which drop and change messages, spans and series. This crate also holds the constant fields of the
+//! listener and of each input. Rules run before the journal, so a replay does not need them.
 //!
 //! Privacy rules come first, so a rule's condition sees a row as a query would. Privacy rules are applied again to each
 //! field that a rule writes (`privacy::written`).
 //!
-//! `actions` changes a single row. `rewriter` takes a batch of datagrams through all rules, using `messages` and
-//! `spans` for the two tables. `joined` keeps exceptions when a rule drops the line that they were joined to, and
-//! `guessed` keeps the other lines next to it.
+//! `actions` changes a single row. `rewriter` takes a batch of datagrams through all rules, using `messages`,
+//! `spans` and `series`. `joined` keeps exceptions when a rule drops the line that they were joined to, and `guessed`
+//! keeps the other lines next to it.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod actions;
 mod guessed;
@@ -14,6 +14,7 @@ mod joined;
 mod messages;
 pub mod privacy;
 mod rewriter;
+mod series;
 mod spans;
 #[cfg(test)]
 mod tests;
@@ -25,8 +26,10 @@ use metlog_filter::Filter;
 use metlog_filter::row::{Row, RowFilter};
 use metlog_formats::{Redactor, SeriesInfo};
 use metlog_logs::parse::{TimeReader, Zone};
+use metlog_model::table::Table;
 use metlog_model::wire::{Message, Severity};
 use regex::Regex;
+use series::SeriesRule;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,12 +48,13 @@ pub struct Settings {
     pub input_fields: BTreeMap<String, Fields>,
 }
 
-/// A filter, and the actions for the messages or spans that it selects. The actions run in the order of these fields.
+/// A filter, and the actions for the rows that it selects. The actions run in the order of these fields.
 #[derive(Debug, Clone)]
 pub struct Rule {
     /// The name under which the rows that this rule drops are counted.
     pub name: String,
-    /// A filter of messages or of spans. A span's fields are its attributes, and its payload is its name.
+    /// A filter of messages, spans, metrics or samples. A span's fields are its attributes, and its payload is its name.
+    /// A series can only be dropped, or lose tags by `remove`.
     pub filter: Filter,
     /// True if the selected rows are dropped and counted as filtered. No other action is then applied.
     pub drops: bool,
@@ -71,6 +75,10 @@ pub struct Rule {
     pub logger_from: Option<String>,
     /// A message's new logger, unless `logger_from` provides one.
     pub logger: Option<String>,
+    /// The field that becomes a message's type.
+    pub type_from: Option<String>,
+    /// A message's new type, unless `type_from` provides one.
+    pub r#type: Option<String>,
     /// The fields to remove, with all fields that are nested in them.
     pub remove: Vec<String>,
     /// A message's new severity.
@@ -108,10 +116,17 @@ impl Rule {
             time_from: None,
             logger_from: None,
             logger: None,
+            type_from: None,
+            r#type: None,
             remove: Vec::new(),
             severity: None,
             service: None,
         }
+    }
+
+    /// True if the rule is for series, and its filter asks only for what is known when a value arrives.
+    pub fn can_select_series(&self) -> bool {
+        metlog_filter::series::SeriesFilter::new(&self.filter).is_some()
     }
 }
 
@@ -123,6 +138,9 @@ pub struct Rules {
     message_rules: Vec<(RowFilter, Rule)>,
     /// The rules for spans, each with the privacy rules for the service that the rule sets.
     span_rules: Vec<(Rule, privacy::Rules)>,
+    series_rules: Vec<SeriesRule>,
+    /// The fields of counters and timers in Metlog JSON that become tags.
+    json_tags: Vec<String>,
     fields: Fields,
     /// The constant fields of each input, including the listener's.
     input_fields: BTreeMap<String, Fields>,
@@ -146,6 +164,8 @@ impl Rules {
             privacy: Arc::new(privacy::Rules::new(privacy.to_vec())),
             message_rules: Vec::new(),
             span_rules: Vec::new(),
+            series_rules: Vec::new(),
+            json_tags: Vec::new(),
             fields: Fields::new(),
             input_fields: BTreeMap::new(),
         };
@@ -157,9 +177,12 @@ impl Rules {
         }
 
         for rule in settings.rules.iter().cloned() {
-            // Only a filter of messages can become a `RowFilter`. Any other rule is for spans.
             if let Some(filter) = RowFilter::new(&rule.filter) {
                 rules.message_rules.push((filter, rule));
+                continue;
+            }
+            if rule.filter.table() != Table::Spans {
+                rules.series_rules.extend(SeriesRule::new(rule));
                 continue;
             }
             let service_privacy =
@@ -170,9 +193,18 @@ impl Rules {
         rules
     }
 
+    /// Names the fields of counters and timers in Metlog JSON that become tags.
+    #[must_use]
+    pub fn with_json_tags(self, json_tags: Vec<String>) -> Rules {
+        Rules { json_tags, ..self }
+    }
+
     /// True if no row is ever changed or left out.
     pub fn is_empty(&self) -> bool {
-        self.privacy.is_empty() && self.message_rules.is_empty() && self.span_rules.is_empty()
+        self.privacy.is_empty()
+            && self.message_rules.is_empty()
+            && self.span_rules.is_empty()
+            && self.series_rules.is_empty()
     }
 
     /// True if any rule is for messages.

@@ -61,7 +61,7 @@ impl<'r> Rewriter<'r> {
                     push_replacement(splice, &Row::from_message(&message), origin, header.opened_at)
                 }
                 Verdict::Dropped(rule) => {
-                    self.count_dropped(rule);
+                    self.count_dropped(rule, 1);
                     Ok(())
                 }
                 Verdict::Rejected(reason) => Err(reason),
@@ -171,7 +171,7 @@ impl<'r> Rewriter<'r> {
                 }
                 output.push(&covered, None);
             }
-            Verdict::Dropped(rule) => self.count_dropped(rule),
+            Verdict::Dropped(rule) => self.count_dropped(rule, 1),
             Verdict::Rejected(reason) => output.rewritten.rejected.push((reason, 1)),
         }
     }

@@ -113,16 +113,33 @@ impl<'r> Rewriter<'r> {
         batch.and_then(|batch| self.rewrite_rows(&batch)).unwrap_or_else(refused)
     }
 
-    /// Counts a row that a rule has dropped.
-    pub(super) fn count_dropped(&mut self, rule: &'r Rule) {
+    /// Counts rows that a rule has dropped.
+    pub(super) fn count_dropped(&mut self, rule: &'r Rule, rows: u64) {
         match self.filtered.iter_mut().find(|(known, _)| std::ptr::eq(*known, rule)) {
-            Some((_, count)) => *count += 1,
-            None => self.filtered.push((rule, 1)),
+            Some((_, count)) => *count += rows,
+            None => self.filtered.push((rule, rows)),
         }
     }
 
     /// Applies the rules, but not the privacy rules, to a datagram; `None` if the datagram stays as it is.
     fn apply(&mut self, code: u8, datagram: &[u8]) -> Option<Rewritten> {
+        let Some(mut rewritten) = self.rewrite_series(code, datagram) else {
+            return self.apply_to_rows(code, datagram);
+        };
+
+        // What remains may have messages too.
+        if let Some(remainder) = rewritten.kept.first()
+            && let Some(with_rows) = self.apply_to_rows(code, remainder)
+        {
+            rewritten.kept = with_rows.kept;
+            rewritten.moved.extend(with_rows.moved);
+            rewritten.rejected.extend(with_rows.rejected);
+        }
+        Some(rewritten)
+    }
+
+    /// Applies the rules for messages and spans to a datagram; `None` if the datagram stays as it is.
+    fn apply_to_rows(&mut self, code: u8, datagram: &[u8]) -> Option<Rewritten> {
         let has_message_rules = !self.rules.message_rules.is_empty();
         match edit::kind(code, datagram) {
             // A wire datagram can hold both spans and messages.
@@ -148,7 +165,9 @@ impl<'r> Rewriter<'r> {
             Kind::Spans => self.rewrite_spans(code, datagram),
             // Spans in this format can be edited only after a conversion, so convert only if a rule may apply.
             Kind::Convertible { has_messages } => {
-                let is_needed = (has_messages && has_message_rules) || self.selects_a_span(code, datagram);
+                // A message may be a counter or a timer.
+                let reaches_messages = has_message_rules || !self.rules.series_rules.is_empty();
+                let is_needed = (has_messages && reaches_messages) || self.selects_a_span(code, datagram);
                 is_needed.then(|| self.apply_to_parts(code, edit::convert(code, datagram)))
             }
             // There are no rules for messages, or the datagram has only metric values.

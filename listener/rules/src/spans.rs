@@ -140,7 +140,7 @@ impl<'r> Rewriter<'r> {
                     continue;
                 }
                 if rule.drops {
-                    self.count_dropped(rule);
+                    self.count_dropped(rule, 1);
                     fates[index] = Fate::Drop;
                     continue;
                 }

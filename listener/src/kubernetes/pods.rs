@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 /// precedence for that container.
 const EXCLUDE: &str = "metlog/exclude";
 const FORMAT: &str = "metlog/format";
-const KEYS: [&str; 3] = ["metlog/time_key", "metlog/severity_key", "metlog/message_key"];
+const KEYS: [&str; 4] = ["metlog/time_key", "metlog/severity_key", "metlog/message_key", "metlog/type_key"];
 /// The annotation on a static pod's mirror in the API that holds the UID which the kubelet uses.
 const MIRROR: &str = "kubernetes.io/config.mirror";
 /// A deleted pod is remembered for this long, so that the rest of its logs can be described.

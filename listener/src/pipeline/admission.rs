@@ -27,6 +27,20 @@ pub(crate) struct Checks {
     pub rules: Rules,
 }
 
+/// The series of Prometheus that the rules drop on one input.
+#[derive(Debug)]
+pub(crate) struct DroppedSeries {
+    pub(super) checks: Arc<Checks>,
+    /// The input's key in `[listener]`.
+    pub(super) input: Option<&'static str>,
+}
+
+impl DroppedSeries {
+    pub(crate) fn contains(&self, labels: &[(&str, &str)]) -> bool {
+        self.checks.rules.drops_labels(self.input, labels)
+    }
+}
+
 /// Says where a batch enters the pipeline: which worker handles it, and which constant fields (configured keys and
 /// values) its rows get.
 #[derive(Debug, Clone, Copy)]
@@ -101,7 +115,7 @@ impl Admission {
 
 impl Checks {
     fn new(config: &Config, settings: &Settings) -> Arc<Checks> {
-        let rules = Rules::new(&config.privacy, settings);
+        let rules = Rules::new(&config.privacy, settings).with_json_tags(config.json_tags.clone());
         if !rules.privacy.is_empty() {
             let path = config.data.join(SERIES_KEY_FILE);
             match series_key(&path) {

@@ -140,6 +140,11 @@ impl Ingest {
         self.admission.current().rules.privacy.clone()
     }
 
+    /// The series of Prometheus that the rules drop on the input with this key in `[listener]`.
+    pub(crate) fn dropped_series(&self, input: Option<&'static str>) -> super::DroppedSeries {
+        super::DroppedSeries { checks: self.admission.current(), input }
+    }
+
     /// Checks, journals and applies a socket's input. Whatever the journal refuses is counted as dropped.
     pub(crate) fn take<'d, 'i>(
         &self,

@@ -39,7 +39,7 @@ mod sync;
 mod windows;
 mod writer;
 
-pub(crate) use admission::{Inlet, Trust};
+pub(crate) use admission::{DroppedSeries, Inlet, Trust};
 pub(crate) use flush::wait_until;
 pub(crate) use ingest::IngestOutcome;
 pub(crate) use ingest::{Contents, Ingest};

@@ -36,6 +36,40 @@ pub(super) enum Expression {
 }
 
 impl Expression {
+    /// Returns this expression and all expressions within it.
+    pub(super) fn nodes(&self) -> Vec<&Expression> {
+        let inner = match self {
+            Expression::And(parts) | Expression::Or(parts) => parts.iter().flat_map(Expression::nodes).collect(),
+            Expression::Not(inner) | Expression::Shorthand { meaning: inner, .. } => inner.nodes(),
+            _ => Vec::new(),
+        };
+        [self].into_iter().chain(inner).collect()
+    }
+
+    /// Returns whether the condition holds, given `of_term` for its terms. `None` stands for "unknown" in both.
+    pub(super) fn outcome(&self, of_term: &dyn Fn(&Expression) -> Option<bool>) -> Option<bool> {
+        // One part with the `decisive` outcome settles the whole.
+        let joined = |parts: &[Expression], decisive: bool| {
+            let mut is_known = true;
+            for part in parts {
+                match part.outcome(of_term) {
+                    Some(outcome) if outcome == decisive => return Some(decisive),
+                    outcome => is_known &= outcome.is_some(),
+                }
+            }
+            is_known.then_some(!decisive)
+        };
+
+        match self {
+            Expression::And(parts) => joined(parts, false),
+            Expression::Or(parts) => joined(parts, true),
+            Expression::Not(inner) => inner.outcome(of_term).map(|holds| !holds),
+            Expression::Shorthand { meaning, .. } => meaning.outcome(of_term),
+            Expression::Extract(_) => Some(true),
+            Expression::Is(..) | Expression::Anywhere(_) | Expression::Named { .. } => of_term(self),
+        }
+    }
+
     /// Calls `visit` for each test on `column` that is not negated, so that the matches can be highlighted.
     pub(super) fn searches(&self, column: &str, visit: &mut dyn FnMut(&Test)) {
         match self {

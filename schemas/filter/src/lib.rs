@@ -49,9 +49,11 @@ mod parse;
 pub mod places;
 mod rotation;
 pub mod row;
+pub mod series;
 pub mod service;
 mod short_name;
 mod sql;
+mod strict;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -63,6 +65,7 @@ pub use anywhere::has_case;
 pub use error::FilterError;
 pub use metlog_search::pattern;
 pub use operator::Operator;
+pub use rotation::exact_logger_term;
 pub use text::{Comparison, quoted, term};
 
 use arrow::array::{BooleanArray, RecordBatch};

@@ -12,6 +12,14 @@ use std::collections::BTreeSet;
 
 const LOGGER: &str = "logger";
 
+/// Writes the term for the messages that have exactly this logger, without those of a rotated file of that name.
+pub fn exact_logger_term(name: &str) -> String {
+    match logs_of_logger(name).is_empty() {
+        true => crate::term(LOGGER, Operator::Equal, name),
+        false => crate::term(LOGGER, Operator::Matches, &format!("^{}$", regex::escape(name))),
+    }
+}
+
 /// Returns the expanded term, or `None` unless the test compares a message's logger with a name that a rotated file
 /// could have.
 pub(super) fn term(table: Table, column: &Column, test: &Test) -> Option<Expression> {

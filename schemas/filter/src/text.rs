@@ -14,7 +14,7 @@ pub fn quoted(value: &str) -> String {
     if !value.is_empty() && value.chars().all(is_plain) && !is_keyword { value.to_owned() } else { in_quotes(value) }
 }
 
-fn in_quotes(value: &str) -> String {
+pub(super) fn in_quotes(value: &str) -> String {
     let mut text = String::from("\"");
     let mut letters = value.chars().peekable();
     while let Some(c) = letters.next() {

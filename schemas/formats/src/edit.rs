@@ -164,7 +164,7 @@ fn edit_otlp_spans(datagram: &[u8], judge: Judge<'_>) -> Redacted {
         }
     };
     // A request groups its spans by resource, and then by scope.
-    let path = [request_field::RESOURCES, resource_group_field::SCOPES, scope_group_field::ITEMS];
+    let path: [&[u32]; 3] = [&[request_field::RESOURCES], &[resource_group_field::SCOPES], &[scope_group_field::ITEMS]];
     if let Err(malformed) = retain(datagram, &path, &mut is_kept, &mut request) {
         return Redacted::refused(malformed.into());
     }
@@ -185,22 +185,22 @@ fn otlp_span_id(span: &[u8]) -> &[u8] {
 }
 
 /// Copies a protobuf message, but leaves out the nested items at `path` for which `is_kept` returns false. `path` lists
-/// the field numbers from the outermost message to the items.
-fn retain(
+/// the possible field numbers at each level, from the outermost message to the items.
+pub(crate) fn retain(
     message: &[u8],
-    path: &[u32],
+    path: &[&[u32]],
     is_kept: &mut dyn FnMut(&[u8]) -> bool,
     to: &mut Vec<u8>,
 ) -> Result<(), Malformed> {
     let mut cursor = Cursor::new(message);
     while let Some((number, field)) = cursor.next()? {
         match (path, field) {
-            ([last], Value::Bytes(item)) if number == *last => {
+            ([last], Value::Bytes(item)) if last.contains(&number) => {
                 if is_kept(item) {
                     put_bytes(number, item, to);
                 }
             }
-            ([first, rest @ ..], Value::Bytes(inner)) if number == *first => {
+            ([first, rest @ ..], Value::Bytes(inner)) if first.contains(&number) => {
                 put_message(number, to, |to| retain(inner, rest, is_kept, to))?;
             }
             _ => otlp::copy(number, field, to),

@@ -35,6 +35,7 @@ pub mod prometheus;
 pub mod remote_write;
 mod sample;
 pub mod scribe;
+pub mod series;
 pub mod spans;
 pub mod statsd;
 pub mod streams;

@@ -67,4 +67,5 @@ pub use compact::{CapObstacle, CapOutcome, Compactor, Mode, Progress, Report, Re
 pub use compact::{
     Event, Finding, FindingOutcome, Scope, Totals, default_workers, merge_status, refusal_warning, status,
 };
+pub use compact::{RetentionRule, RuleCount, Selection};
 pub use metlog_catalog::{Defect, Error, Place, Result};

@@ -6,6 +6,7 @@ use crate::config::{self, Config, Program};
 use crate::failure::Failure;
 use crate::output::plural::counted;
 use crate::startup::{fleet, sinks};
+use metlog_compactor::Selection;
 use metlog_formats::Socket;
 use metlog_http::certificate::Validity;
 use metlog_listener::SERVERS;
@@ -75,10 +76,12 @@ pub fn run(
 fn older_rows_note(config: &Config) -> Option<String> {
     let mut lines = String::new();
     for (table, key) in [(Table::Messages, "service_message_retention"), (Table::Spans, "service_retention")] {
-        let Some(times) = config.warehouse.settings.shorter_by_service.get(table.name()) else { continue };
-        lines += &format!("  [warehouse.{key}]\n");
-        for (service, keep) in times {
-            lines += &format!("  {} = \"{}\"\n", serde_json::json!(service), config::format_duration(*keep));
+        let mut header = Some(format!("  [warehouse.{key}]\n"));
+        for rule in config.warehouse.settings.retention_rules().filter(|rule| rule.filter().table() == table) {
+            if let (Selection::ServiceSinceUpgrade(service), Some(keep)) = (rule.selection(), rule.keep) {
+                lines.extend(header.take());
+                lines += &format!("  {} = \"{}\"\n", serde_json::json!(service), config::format_duration(keep));
+            }
         }
     }
 
@@ -203,6 +206,12 @@ fn summary(config: &Config, targets: usize) -> String {
         ("queries", config.query.listen.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")),
         ("access", access(config)),
     ]);
+    let settings = &config.warehouse.settings;
+    for table in Table::ALL {
+        let Some(retention) = settings.retention.get(table.name()) else { continue };
+        let rules = retention.rules.iter().map(Some).chain([None]);
+        lines.extend(rules.map(|rule| ("retention", config::describe_retention(settings, table, rule))));
+    }
     let followed = config.intake.files.iter().flat_map(|input| &input.paths);
     lines.extend(followed.map(|path| ("follows", path.display().to_string())));
     lines.extend((targets > 0).then(|| ("scrape", counted(targets as u64, "target"))));

@@ -46,9 +46,11 @@ pub(super) fn run(config: &Config, path: &Path, logger: Option<&str>) -> Result<
                 let mut message = record.to_message();
                 message.hostname = record.hostname.clone().unwrap_or_else(|| config.listener.hostname.clone());
                 let first_line = escape(record.payload.lines().next().unwrap_or_default());
-                text += &format!("{first_line}\n  {}\n", describe(&rules.try_on(message, fields, now)));
+                text += &format!("{first_line}\n  {}\n", describe(&rules.try_on(message, fields, now), &record.r#type));
             }
-            Parsed::Statistic(line) => text += &format!("{}\n  a counter or timer: rules do not apply\n", escape(line)),
+            Parsed::Statistic(line) => {
+                text += &format!("{}\n  a counter or timer: rules for messages do not apply\n", escape(line))
+            }
         };
         has_more = stream.step(&mut parser, now, &mut show).map_err(unreadable)?;
         print(&text)?;
@@ -56,7 +58,8 @@ pub(super) fn run(config: &Config, path: &Path, logger: Option<&str>) -> Result<
     Ok(())
 }
 
-fn describe(trial: &Trial) -> String {
+/// Says what becomes of a message. Its type is shown only if it is no longer `former_type`.
+fn describe(trial: &Trial, former_type: &str) -> String {
     let names = Vec::from_iter(trial.selected_by.iter().map(|name| format!("`{name}`")));
     let Some(message) = &trial.stored else {
         return match trial.rejection {
@@ -67,6 +70,9 @@ fn describe(trial: &Trial) -> String {
     let fields = BTreeMap::from_iter(message.fields.iter().cloned());
     let rules = if names.is_empty() { "no rule".to_owned() } else { names.join(", ") };
     let [logger, payload, fields] = [json!(message.logger), json!(message.payload), json!(fields)];
-    let row = format!("logger {logger}, severity {}, payload {payload}, fields {fields}", message.severity.name());
+    let r#type =
+        if message.r#type == former_type { String::new() } else { format!("type {}, ", json!(message.r#type)) };
+    let row =
+        format!("{type}logger {logger}, severity {}, payload {payload}, fields {fields}", message.severity.name());
     format!("stored, selected by {rules}: {}", escape(&row))
 }

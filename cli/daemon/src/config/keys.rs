@@ -2,8 +2,9 @@
 //! on it. A key that is not named here is no secret, needs a restart, and applies to every program.
 
 /// The keys that decide when stored data is deleted.
-pub(crate) const RETENTION: [&str; 5] = [
+pub(crate) const RETENTION: [&str; 6] = [
     "warehouse.retention",
+    "warehouse.retention_rules",
     "warehouse.logger_retention",
     "warehouse.service_retention",
     "warehouse.service_message_retention",
@@ -82,6 +83,7 @@ mod tests {
             "listener.files[].message_key",
             "listener.files[].severity_key",
             "listener.files[].time_key",
+            "listener.files[].type_key",
             "sink.kafka.topics[].key",
             // The sink registers it.
             "sink.http.url",

@@ -44,6 +44,7 @@ pub use query::{PORT_QUERY, QueryConfig};
 pub(crate) use sinks::kafka::of_agent as kafka_of_agent;
 pub use sinks::{NoWarehouse, ParquetConfig, SinksConfig, local_directory};
 pub(crate) use values::format_duration;
+pub use warehouse::retention::describe_retention;
 pub use warehouse::{CompactorHost, WarehouseConfig};
 pub use web::WebConfig;
 
@@ -167,6 +168,7 @@ impl Config {
     /// Returns warnings about settings that are valid, but probably do not do what was intended.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.intake.rules.rules.iter().flat_map(rules::warnings));
+        warnings.extend(warehouse::retention::warnings(&self.warehouse.settings));
         warnings.extend(self.logger_pattern_problem());
         if !self.scrape.is_empty() && self.intake.rules.fields.iter().any(|(key, _)| key == "instance") {
             warnings.push(

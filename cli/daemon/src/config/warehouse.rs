@@ -1,12 +1,12 @@
 //! The `[warehouse]` section: the settings of the compactor.
-use super::document::{InvalidSetting, Section, ValueError};
+pub(crate) mod retention;
+
+use super::document::{Section, ValueError};
 use super::values;
-use metlog_compactor::{Compactor, Retention, Settings, default_workers};
-use metlog_model::table::Table;
+use metlog_compactor::{Compactor, Settings, default_workers};
 use metlog_read::service;
 use metlog_store::Store;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
@@ -60,8 +60,6 @@ impl WarehouseConfig {
         self.services.clone().install();
         let url = store.address.as_ref().map_or_else(|| url.to_owned(), |address| address.url_for_engines(url));
         let compactor = Compactor::new(store, self.settings.clone()).with_export(&url);
-        let compactor = compactor
-            .with_services(|loggers, fields| Ok(service::of_messages(loggers, service::field_values(fields)?)));
         let compactor = compactor.with_memory(self.memory_bytes).with_workers(self.workers);
         match self.settings.replace_after {
             Some(_) => compactor,
@@ -87,7 +85,7 @@ pub(super) fn read(root: &mut Section<'_>, compression_level: i32, services: &se
         compression_level,
         replace_after: replace_after.flatten(),
         max_bytes,
-        ..read_retention(&mut section)
+        retention: retention::read(&mut section),
     };
     let memory_bytes = section.read("memory", values::size(512 * MIB..=1 << 40)).unwrap_or(512 * MIB);
     let workers = section.read("workers", values::integer(1..=256));
@@ -105,91 +103,10 @@ pub(super) fn read(root: &mut Section<'_>, compression_level: i32, services: &se
     config
 }
 
-/// Reads the tables of retention times. A name in `logger_retention` also holds for the messages and spans of the
-/// service with that name, unless the service has its own time for them. A name in `service_retention` also holds for
-/// the service's messages, but only where it keeps them longer than their table would.
-fn read_retention(section: &mut Section<'_>) -> Settings {
-    let tables = section.texts("retention", |name, text| match Table::from_name(name) {
-        Some(_) => retention(name, text),
-        None => Err(ValueError::refused(InvalidSetting::UnknownTable)),
-    });
-    let tables = BTreeMap::from_iter(tables);
-    let [loggers, span_services, message_services] =
-        ["logger_retention", "service_retention", "service_message_retention"]
-            .map(|key| BTreeMap::from_iter(section.texts(key, retention)));
-    let longer = |owners: &BTreeMap<String, Duration>, table: Table| {
-        let usual = tables.get(table.name());
-        let longer = owners.iter().filter(|(_, keep)| usual.is_some_and(|usual| *keep > usual));
-        Vec::from_iter(longer.map(|(name, keep)| (name.clone(), *keep)))
-    };
-    // Of several times for one name, the last holds.
-    let of_messages = [longer(&span_services, Table::Messages), longer(&loggers, Table::Messages)].concat();
-    let of_messages = BTreeMap::from_iter(of_messages.into_iter().chain(message_services.clone()));
-    let of_spans = BTreeMap::from_iter(longer(&loggers, Table::Spans).into_iter().chain(span_services.clone()));
-
-    let mut shorter_by_service = BTreeMap::<String, BTreeMap<String, Duration>>::new();
-    for (table, own, times) in
-        [(Table::Messages, &message_services, &of_messages), (Table::Spans, &span_services, &of_spans)]
-    {
-        for (name, keep) in loggers.iter().filter(|(name, _)| !own.contains_key(*name)) {
-            if times.get(name).or(tables.get(table.name())).is_none_or(|otherwise| keep < otherwise) {
-                shorter_by_service.entry(table.name().to_owned()).or_default().insert(name.clone(), *keep);
-            }
-        }
-    }
-
-    let mut all = BTreeMap::<String, Retention>::new();
-    for (table, keep) in tables {
-        all.entry(table).or_default().default = Some(keep);
-    }
-    for (key, owners) in [(Table::Messages.name(), loggers), (Table::Spans.name(), of_spans)] {
-        if !owners.is_empty() {
-            all.entry(key.to_owned()).or_default().owners = owners;
-        }
-    }
-    Settings { retention: all, messages_by_service: of_messages, shorter_by_service, ..Settings::default() }
-}
-
-fn retention(name: &str, text: &str) -> Result<(String, Duration), ValueError> {
-    // The lower bound also refuses "6m" written for six months, which would mean six minutes.
-    let keep = values::parse_duration(text).filter(|keep| (HOUR..=CENTURY).contains(keep));
-    let keep =
-        keep.ok_or_else(|| ValueError::unexpected_text("a duration from 1h to 36500d, such as \"30d\"", text))?;
-    Ok((name.to_owned(), keep))
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::tests::{config, problems};
     use super::*;
-
-    #[test]
-    fn reads_retention_by_table_logger_and_service() {
-        let text = "[warehouse]\nretention = { messages = \"2d\" }\nlogger_retention = { \"a.b\" = \"1h\" }\n\
-                    service_retention = { cart = \"3h\" }";
-        let retention = config(text).warehouse.settings.retention;
-        let messages = &retention["messages"];
-        let spans = &retention["spans"];
-        assert_eq!((messages.default, messages.owners["a.b"]), (Some(48 * HOUR), HOUR));
-        assert_eq!((spans.default, spans.owners["cart"]), (None, 3 * HOUR));
-    }
-
-    #[test]
-    fn a_logger_s_time_holds_for_its_service_unless_that_has_its_own() {
-        let text = "[warehouse]\nretention = { messages = '9h', spans = '5h' }\n\
-                    logger_retention = { shop = '20h', debug = '7h', cart = '1h' }\n\
-                    service_retention = { pay = '30h', probe = '1h' }\nservice_message_retention = { cart = '2h' }";
-        let config = config(text);
-        let hours = |times: &BTreeMap<String, Duration>| {
-            Vec::from_iter(times.iter().map(|(name, keep)| format!("{name} {}", keep.as_secs() / 3_600)))
-        };
-        let settings = &config.warehouse.settings;
-        assert_eq!(hours(&settings.messages_by_service), ["cart 2", "pay 30", "shop 20"]);
-        assert_eq!(hours(&settings.retention["spans"].owners), ["debug 7", "pay 30", "probe 1", "shop 20"]);
-        assert_eq!(hours(&settings.shorter_by_service["messages"]), ["debug 7"]);
-        assert_eq!(hours(&settings.shorter_by_service["spans"]), ["cart 1"]);
-        assert_eq!(config.warnings(), [""; 0]);
-    }
 
     #[test]
     fn replacing_is_set_refused_or_left_to_the_warehouse() {
@@ -203,11 +120,5 @@ mod tests {
             assert_eq!((warehouse.settings.replace_after, warehouse.follows_default), (replace_after, follows_default));
         }
         assert!(problems("[warehouse]\nreplace_after = \"no\"").contains("or \"never\""));
-    }
-
-    #[test]
-    fn rejects_unknown_tables_and_retention_in_minutes() {
-        assert!(problems("[warehouse.retention]\nlogs = \"2d\"").contains("retention.logs: is not a table"));
-        assert!(problems("[warehouse.retention]\nmessages = \"6m\"").contains("must be a duration from 1h"));
     }
 }

@@ -10,7 +10,9 @@ use crate::failure::Failure;
 use crate::output::plural::counted;
 use crate::output::warehouse::describe;
 use crate::startup::compactor::{Event, ended, last_step, limited};
-use metlog_compactor::{Mode, Step, merge_status};
+use metlog_compactor::{Compactor, Mode, RuleCount, Selection, Settings, Step, merge_status};
+use metlog_daemon::config::describe_retention;
+use metlog_model::table::Table;
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::Signal;
 use std::fs::{File, OpenOptions};
@@ -83,6 +85,10 @@ fn compact(options: &CompactOptions, mut steps: File, crashes: &[Step]) -> Resul
         None => (),
     }
     let result = runtime.block_on(compactor.run(if options.dry_run { Mode::DryRun } else { Mode::Complete }));
+    let by_rule = match options.dry_run && result.is_ok() {
+        true => runtime.block_on(rows_by_rule(&mut compactor, &config.warehouse.settings)),
+        false => Ok(String::new()),
+    };
     bar.finish_and_clear();
     let report = result.map_err(failed)?;
     let [merged, replaced, expired, erased] = match options.dry_run {
@@ -105,8 +111,27 @@ fn compact(options: &CompactOptions, mut steps: File, crashes: &[Step]) -> Resul
         let hour = hour.of_day();
         text += &format!("{erased} all rows before {date} {hour:02}:00 UTC, to meet `warehouse.max_bytes`\n");
     }
+    text += &by_rule.map_err(failed)?;
     let merging = (!options.dry_run).then(|| runtime.block_on(merge_status(&store)).ok()).flatten();
     print(&(text + &describe(&report.status, merging.as_ref(), report.status.updated_at)))?;
     check_losses(&compactor).and(check(&report))?;
     cap.obstacle.as_ref().map_or(Ok(()), |obstacle| Err(Failure::failed(obstacle)))
+}
+
+/// Returns a line for each retention rule, with the stored rows about which it decides.
+async fn rows_by_rule(compactor: &mut Compactor, settings: &Settings) -> metlog_compactor::Result<String> {
+    let mut text = String::new();
+    for table in Table::ALL {
+        if settings.retention_rules().all(|rule| rule.filter().table() != table) {
+            continue;
+        }
+        for RuleCount { rule, rows, expired } in compactor.count_by_rule(table).await? {
+            let is_written = rule.as_ref().is_some_and(|rule| matches!(rule.selection(), Selection::Filter(_)));
+            let advice =
+                if is_written && rows == 0 { "; is it misspelt, or does an earlier rule take its rows?" } else { "" };
+            let rule = describe_retention(settings, table, rule.as_ref());
+            text += &format!("{rule}: {}, {expired} expired{advice}\n", counted(rows, "row"));
+        }
+    }
+    Ok(text)
 }

@@ -27,6 +27,7 @@ pub(crate) enum Column {
     Time,
     Severity,
     Message,
+    Type,
     Logger,
     Hostname,
     Pid,
@@ -399,7 +400,10 @@ impl<T: FnMut(&str) -> Option<Stamp>> FieldReader<'_, T> {
             Column::Message if key == "msg" && value.is_empty() => return Outcome::Ignored,
             Column::Message => value.clone_into(&mut record.payload),
             Column::Logger if !self.line.takes_logger => return Outcome::Refused,
-            Column::Logger | Column::Hostname if matches!(value, "" | "null") => return Outcome::Refused,
+            Column::Type | Column::Logger | Column::Hostname if matches!(value, "" | "null") => {
+                return Outcome::Refused;
+            }
+            Column::Type => short(value).clone_into(&mut record.r#type),
             Column::Logger => short(value).clone_into(&mut record.logger),
             Column::Hostname => short(value).clone_into(record.hostname.get_or_insert_default()),
             Column::Pid => {

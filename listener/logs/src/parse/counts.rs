@@ -131,7 +131,11 @@ impl MoreCounts {
             (self.doubtful_times, HAS, "a time that may be that of something else: see --time-key and --line-regex"),
             (self.doubtful_scales, HAS, "a level that is a number, whose scale was guessed: see --severity-scale"),
             (self.invalid_otlp, IS, "not valid OTLP: sent as one message"),
-            (self.keyless, DOES, "not have a key that is named: see --time-key, --severity-key and --message-key"),
+            (
+                self.keyless,
+                DOES,
+                "not have a key that is named: see --time-key, --severity-key, --message-key and --type-key",
+            ),
             (self.misfits, DOES, "not fit the columns of the header: sent without them"),
             (self.titles, IS, "above the header: left out"),
             (self.overflows, DOES, "not fit into a message of 2 MiB: a further message was started"),

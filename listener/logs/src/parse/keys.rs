@@ -1,4 +1,4 @@
-//! The keys or columns that a user has named for the time, the severity and the text.
+//! The keys or columns that a user has named for the time, the severity, the text and the type.
 use super::columns::Column;
 use super::severity::Scale;
 use crate::record::Fields;
@@ -13,25 +13,38 @@ pub struct Keys {
     pub severity: Option<String>,
     /// The key of the text, which becomes the payload.
     pub message: Option<String>,
+    /// The key of the type. No key is the usual one for it.
+    pub r#type: Option<String>,
     /// The scale on which a numeric severity is read.
     pub severity_scale: Option<Scale>,
 }
 
 impl Keys {
-    /// Reads the keys from the settings `time_key`, `severity_key` and `message_key`.
+    /// Reads the keys from the settings `time_key`, `severity_key`, `message_key` and `type_key`.
     pub fn from_settings(mut get: impl FnMut(&'static str) -> Option<String>) -> Keys {
-        Keys { time: get("time_key"), severity: get("severity_key"), message: get("message_key"), severity_scale: None }
+        Keys {
+            time: get("time_key"),
+            severity: get("severity_key"),
+            message: get("message_key"),
+            r#type: get("type_key"),
+            severity_scale: None,
+        }
     }
 
     /// Whether the user has named any key.
     #[inline(always)]
     pub(super) fn names_any(&self) -> bool {
-        self.time.is_some() || self.severity.is_some() || self.message.is_some()
+        self.time.is_some() || self.severity.is_some() || self.message.is_some() || self.r#type.is_some()
     }
 
     /// The keys that the user has named, each with its column.
     pub(super) fn named(&self) -> impl Iterator<Item = (&str, Column)> {
-        let all = [(&self.time, Column::Time), (&self.severity, Column::Severity), (&self.message, Column::Message)];
+        let all = [
+            (&self.time, Column::Time),
+            (&self.severity, Column::Severity),
+            (&self.message, Column::Message),
+            (&self.r#type, Column::Type),
+        ];
         all.into_iter().filter_map(|(key, column)| Some((key.as_deref()?, column)))
     }
 

@@ -30,7 +30,7 @@ fn column_of_label(key: &str, value: &str) -> Option<(Column, u8)> {
         _ => column_of(key, &Fields::default())?,
     };
     let is_readable = match column {
-        Column::Time | Column::Message => false,
+        Column::Time | Column::Message | Column::Type => false,
         Column::Severity => severity::from_field(value).is_some(),
         // winston-loki writes `undefined` for a job that is not set.
         Column::Logger | Column::Hostname => !matches!(value, "" | "null" | "undefined"),
@@ -190,7 +190,7 @@ pub(super) fn adopt<'l>(
 /// Returns whether the column now has that value.
 fn fill(record: &mut Record, column: Column, value: &str, keeps_severity: bool) -> bool {
     match column {
-        Column::Time | Column::Message => false,
+        Column::Time | Column::Message | Column::Type => false,
         Column::Severity => {
             let Some(severity) = severity::from_field(value) else { return false };
             if !keeps_severity {

@@ -40,7 +40,8 @@ pub(crate) struct Written<'a> {
     pub source: &'a str,
 }
 
-/// The types and loggers whose privacy rules apply to a row. The first logger is the one that the row arrived with.
+/// The types and loggers whose privacy rules apply to a row. The first of each is the one that the row arrived
+/// with.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Scope<'s> {
     pub types: &'s [&'s str],
@@ -50,6 +51,7 @@ pub(crate) struct Scope<'s> {
 /// What a row had before the intake rules.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Former<'a> {
+    pub r#type: &'a str,
     pub logger: &'a str,
     /// The value of the field that names the service.
     pub service: Option<&'a str>,
@@ -92,6 +94,9 @@ impl Rules {
             // An intake rule may have taken the logger from a field.
             message.logger = clean(row.logger).unwrap_or_default();
         }
+        if scope.types.first() != Some(&row.r#type) {
+            message.r#type = clean(row.r#type).unwrap_or_default();
+        }
         // Add the other texts as temporary fields, so that the searches below include them.
         let own_fields = message.fields.len();
         message.fields.extend(others.iter().map(|text| (String::new(), clean(text).unwrap_or_default())));
@@ -125,8 +130,8 @@ impl Rules {
         rules
     }
 
-    /// Applies the privacy rules that concern a message only because an intake rule gave it another logger or service,
-    /// or took its payload from a field. `message` is the result of [`Rules::cover`] for `row`.
+    /// Applies the privacy rules that concern a message only because an intake rule gave it another type, logger or
+    /// service, or took its payload from a field. `message` is the result of [`Rules::cover`] for `row`.
     pub(crate) fn cover_moved(
         &self,
         message: &mut Message,
@@ -138,8 +143,13 @@ impl Rules {
         let has_new_payload = !former.payload.contains(row.payload);
         for compiled in &self.rules {
             let replacer = Replacer::new(&compiled.rule.action, &hashes);
-            if !compiled.applies_to(&message.r#type, former.logger, Origin { service: former.service, ..origin }) {
-                if compiled.applies_to(&message.r#type, &message.logger, origin) {
+            let former_origin = Origin { service: former.service, ..origin };
+            if !compiled.applies_to(former.r#type, former.logger, former_origin) {
+                // A rule for a type and a logger also applies if the row had one of them before, and has the other now.
+                if compiled.applies_to(&message.r#type, &message.logger, origin)
+                    || compiled.applies_to(&message.r#type, former.logger, former_origin)
+                    || compiled.applies_to(former.r#type, &message.logger, origin)
+                {
                     compiled.apply(message, replacer)?;
                 }
             } else if let Matcher::Payload(pattern) = &compiled.matcher

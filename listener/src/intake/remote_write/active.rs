@@ -10,7 +10,7 @@
 //! The decoder of a request asks an `Admission` about each series, through the trait `Receiver`.
 use super::valid::{Parsed, ValidLabels};
 use crate::crowding;
-use crate::pipeline::CacheAccount;
+use crate::pipeline::{CacheAccount, DroppedSeries};
 use hashbrown::{DefaultHashBuilder, HashMap, HashSet};
 use metlog_formats::prometheus::{Receiver, TOO_MANY_SERIES};
 use metlog_model::time::SECOND;
@@ -63,6 +63,8 @@ pub(crate) struct Admission<'a> {
     new_metadata: Vec<u64>,
     /// A sample from before this time, in µs since 1970, is history, and does not make its series active.
     active_since: i64,
+    /// The series that take no room, because rules are going to drop them.
+    dropped: Option<DroppedSeries>,
 }
 
 impl ActiveSeries {
@@ -109,7 +111,7 @@ impl ActiveSeries {
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as i64;
         let active_since = now - i64::from(ACTIVE_MINUTES) * 60 * SECOND;
-        Admission { active: self, new_metadata: Vec::new(), active_since }
+        Admission { active: self, new_metadata: Vec::new(), active_since, dropped: None }
     }
 }
 
@@ -130,6 +132,15 @@ impl Tracked {
 }
 
 impl Admission<'_> {
+    /// Admits these series without counting them as active.
+    pub(crate) fn except(self, dropped: DroppedSeries) -> Self {
+        Admission { dropped: Some(dropped), ..self }
+    }
+
+    fn is_dropped(&self, labels: &[(&str, &str)]) -> bool {
+        self.dropped.as_ref().is_some_and(|dropped| dropped.contains(labels))
+    }
+
     /// Applies the limit to the series `id`, and records the series if it is accepted; the error is a rejection reason.
     /// `newest` is the time of the series' newest sample, and `ends` is true if the series ends with a staleness marker.
     fn track(&self, tracked: &mut Tracked, id: u64, ends: bool, newest: i64) -> Result<(), &'static str> {
@@ -164,6 +175,9 @@ impl Receiver for Admission<'_> {
 
     /// Admits a series whose newest sample has the time `newest`, in µs since 1970.
     fn admit_as_of(&mut self, labels: &[(&str, &str)], ends: bool, newest: i64) -> Result<(), &'static str> {
+        if self.is_dropped(labels) {
+            return Ok(());
+        }
         let id = self.active.hasher.hash_one(labels);
         let mut known = self.active.known.lock();
         self.track(&mut known, id, ends, newest)?;
@@ -173,6 +187,9 @@ impl Receiver for Admission<'_> {
 
     /// Caches valid labels under their `encoded` bytes, for `admit_again`.
     fn remember(&mut self, encoded: &[u8], labels: &[(&str, &str)], label_bytes: usize) {
+        if self.is_dropped(labels) {
+            return;
+        }
         let parse = || Parsed { id: self.active.hasher.hash_one(labels), label_bytes };
         self.active.known.lock().valid.add(encoded, parse);
     }

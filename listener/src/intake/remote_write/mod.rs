@@ -146,7 +146,7 @@ fn prepare(
     room: &mut Room,
 ) -> Result<(Vec<u8>, Prepared), Failure> {
     let body = body.into_bytes(room)?;
-    let mut admission = active.begin();
+    let mut admission = active.begin().except(submit.dropped_series());
     let bytes_max = decoded_bytes_max(submit.ingest.budget()).min(ROW_BYTES_MAX);
     let prepared = prometheus::prepare_within(version, &body, &mut admission, bytes_max);
     let mut prepared = prepared.map_err(|invalid| match invalid {

@@ -285,7 +285,7 @@ impl Scraper {
         // counts of rejected samples, and the page to remember.
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let append = move |submit: &Submit, _: &mut Room| {
-            let mut admission = active.begin();
+            let mut admission = active.begin().except(submit.dropped_series());
             let (mut prepared, page) = prepare(&previous.page, &mut admission);
             journal_metadata(submit, &prepared, admission, None)?;
             let record = std::mem::take(&mut prepared.samples);

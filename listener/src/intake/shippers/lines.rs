@@ -25,7 +25,8 @@ use std::path::Path;
 const COMPRESSED: [&[u8]; 2] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd"];
 
 /// The parameters of this route that change how lines are read.
-const PARAMETERS: [&str; 6] = ["format", "time_zone", "time_key", "severity_key", "severity_scale", "message_key"];
+const PARAMETERS: [&str; 7] =
+    ["format", "time_zone", "time_key", "severity_key", "severity_scale", "message_key", "type_key"];
 
 /// Reads the parser's settings from a URL's query; `None` if the query has no `format`.
 pub(crate) fn options(query: &str) -> Result<Option<(Options, Keys)>, Failure> {

@@ -25,7 +25,7 @@ use super::former::FormerFields;
 use crate::config::Options;
 use crate::config::scale::{DECODED_BYTES_MAX, decoded_bytes_max, is_small, scaled};
 use crate::ledger::Totals;
-use crate::pipeline::{Contents, Ingest, IngestOutcome, Inlet, Pipeline, Source, Syncer, Trust};
+use crate::pipeline::{Contents, DroppedSeries, Ingest, IngestOutcome, Inlet, Pipeline, Source, Syncer, Trust};
 use crate::retries::{DUPLICATE, Shipment};
 use crate::sampling::Sampling;
 use axum::Router;
@@ -216,6 +216,11 @@ impl Submit {
             reads: Arc::default(),
             cors_origins: options.cors_origins.clone().into(),
         }
+    }
+
+    /// The series of Prometheus that the rules drop on this input.
+    pub(crate) fn dropped_series(&self) -> DroppedSeries {
+        self.ingest.dropped_series(self.input)
     }
 
     /// A handle for the input with this key in `[listener]`. Rows get that input's constant fields.

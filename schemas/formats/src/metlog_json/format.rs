@@ -1,7 +1,7 @@
 //! The [`Format`] implementation for Metlog JSON, which has one or more objects per datagram.
 use super::{Decoder, is_json, objects, redact, statistic};
 use crate::cost::{ATTRIBUTE_BYTES, MESSAGE_BYTES, Scale, count_bytes};
-use crate::{Decoded, Entry, Format, Options, OwnedSample, Redacted, Redactor, describe};
+use crate::{Decoded, Entry, Format, OwnedSample, Redacted, Redactor, describe};
 use metlog_model::rows::{MessageRows, Row, Text};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
@@ -72,7 +72,7 @@ impl Format for MetlogJson {
                 Some(Err(refusal)) => out.reject(entry, refusal.reason(), 1, object),
                 Some(Ok(found)) => {
                     let super::Statistic { kind, name, value, rate } = found;
-                    let tags = tags(&row, &scratch.options);
+                    let tags = tags(&row, &scratch.options.json_tags);
                     out.samples.push(OwnedSample { kind, name, tags, value, rate });
                 }
             }
@@ -114,11 +114,11 @@ fn weigh_exactly(datagram: &[u8], scale: &mut Scale<'_>) {
     scale.rows = rows;
 }
 
-/// The tags of a counter or timer message, in statsd's syntax `key:value,key:value`. `options.json_tags` names the
+/// The tags of a counter or timer message, in statsd's syntax `key:value,key:value`. `keys` names the
 /// fields that become tags.
-fn tags(row: &Row<'_>, options: &Options) -> String {
+pub(super) fn tags(row: &Row<'_>, keys: &[String]) -> String {
     let mut tags = String::new();
-    for key in &options.json_tags {
+    for key in keys {
         let value = match row.field_value(key) {
             None if key == "hostname" => row.get(Text::Hostname),
             value => value.unwrap_or_default(),

@@ -33,6 +33,7 @@
 //!
 //! Logstash's events are read too: see `logstash.rs`. Before [`Revision::Sixth`] they had no rules of their own, and a
 //! null gave a field with the text `null`.
+mod edit;
 mod format;
 mod lexer;
 #[cfg(test)]
@@ -45,6 +46,7 @@ mod statistic;
 mod surrogates;
 pub(super) mod timestamp;
 
+pub(crate) use edit::edit_series;
 pub(super) use format::CODE;
 pub(crate) use format::MetlogJson;
 pub use format::Scratch;

@@ -16,6 +16,7 @@
 //! As with statsd, values belong to the window in which they were received. Other keys are ignored.
 mod reading;
 
+use super::series::{Edited, Editor, Fate, Origin};
 use super::statsd::MetricKind;
 use super::{Decoded, Entry, Format, OwnedSample, Redacted, Redactor, SeriesInfo, Socket, Transport};
 use reading::Reading;
@@ -81,6 +82,19 @@ impl Format for OsloMetrics {
         let kind = reading.kind.name();
         let value = reading.value;
         Ok(vec![json!({"name": name, "kind": kind, "value": value, "tags": tags})])
+    }
+}
+
+/// Applies the rules for series to a datagram. `None` if it stays as it is.
+pub(crate) fn edit_series(datagram: &[u8], editor: Editor<'_>) -> Option<Edited> {
+    let mut reading = Reading::parse(datagram).ok()?;
+    match editor.judge(&reading.name(), Origin::Values(reading.kind), &reading.tags) {
+        Fate::Keep => None,
+        Fate::Drop(rule) => Some(Edited { dropped: vec![(rule, 1)], ..Edited::default() }),
+        Fate::Remove(keys) => {
+            reading.tags.retain(|(key, _)| !keys.contains(key));
+            Some(Edited::default().leaving(reading.to_json().to_string().into_bytes()))
+        }
     }
 }
 

@@ -29,6 +29,7 @@ use super::point::{Point, PointKind};
 use super::series::{Resource, Series, Shared};
 use metlog_model::sent::{Link, MetricType, Sent, SentPoint};
 use metlog_model::table::metrics::{MetricRows, Row};
+use metlog_model::window::MetricKind;
 use serde_json::{Value as Json, json};
 
 /// The refusal reason for items with invalid protobuf or an invalid histogram.
@@ -49,8 +50,8 @@ enum Temporality {
 
 /// What the points of a metric have in common.
 #[derive(Debug, Clone, Copy)]
-struct Metric<'a> {
-    name: &'a str,
+pub(super) struct Metric<'a> {
+    pub name: &'a str,
     unit: &'a str,
     kind: PointKind,
     temporality: Temporality,
@@ -61,7 +62,7 @@ struct Metric<'a> {
 impl Metric<'_> {
     /// Parses one of the metric's points, and identifies the point's series. `last` holds the series of the scope's
     /// previous point, and then that of this one.
-    fn point<'p, 's>(
+    pub(super) fn point<'p, 's>(
         &self,
         shared: &Shared<'_>,
         bytes: &'p [u8],
@@ -86,6 +87,15 @@ impl Metric<'_> {
         }
     }
 
+    /// The `kind` of the metric's rows.
+    pub(super) fn stored_kind(&self) -> MetricKind {
+        match self.kind {
+            _ if self.is_gauge_like() => MetricKind::Gauge,
+            PointKind::Sum => MetricKind::Counter,
+            _ => MetricKind::Timer,
+        }
+    }
+
     /// True if the metric's points are current values, like a gauge's, and not amounts over an interval.
     fn is_gauge_like(&self) -> bool {
         self.kind == PointKind::Gauge
@@ -95,11 +105,12 @@ impl Metric<'_> {
 
 /// Receives each data point's metric, resource and scope, encoded bytes, and the series of the scope's previous
 /// point. May return a reason to refuse the point.
-type TakePoint<'t> = dyn FnMut(&Metric<'_>, &Shared<'_>, &[u8], &mut Option<Series>) -> Result<(), &'static str> + 't;
+pub(super) type TakePoint<'t> =
+    dyn FnMut(&Metric<'_>, &Shared<'_>, &[u8], &mut Option<Series>) -> Result<(), &'static str> + 't;
 
 /// Calls `take_point` for each data point, with the point's metric, resource and scope. Calls `refuse` for unreadable
 /// input and for each point that `take_point` rejects, with the reason, the number of points and their bytes.
-fn walk(
+pub(super) fn walk(
     request: &[u8],
     revision: Revision,
     refuse: &mut dyn FnMut(&'static str, u64, &[u8]),
@@ -356,11 +367,7 @@ fn build_row<'a>(
     if !in_range(time) || !in_range(start) {
         return Err("timestamp_out_of_range");
     }
-    let kind = match metric.kind {
-        _ if metric.is_gauge_like() => "gauge",
-        PointKind::Sum => "counter",
-        _ => "timer",
-    };
+    let kind = metric.stored_kind().name();
     let name = metric.name;
     let hostname = &shared.resource.hostname;
     let tags = &series.tags;

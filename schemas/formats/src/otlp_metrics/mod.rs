@@ -13,9 +13,12 @@
 //! attributes of the point and of the resource, plus `unit` and `otel.scope.*`. The column `percentiles` also holds
 //! what PromQL needs to restore the sender's own numbers; see [`metlog_model::sent`].
 mod decode;
+mod edit;
 mod keep;
 mod point;
 mod series;
+
+pub(crate) use edit::edit_series;
 
 use super::cost::Scale;
 use super::otlp::{self, Signal, count};

@@ -10,6 +10,7 @@ use super::otlp::each;
 use super::otlp::proto::{Malformed, put_bytes};
 use super::prometheus::messages::{METADATA, Metadata, NAME, SERIES, Series, each_sample, encoded_labels};
 use super::prometheus::{CODE, OUT_OF_RANGE};
+use super::series::{Edited, Editor, Fate};
 use super::{Decoded, Entry, Format, Redacted, Redactor, SeriesInfo};
 use metlog_model::privacy::TEXT_KEY;
 use metlog_model::table::{sample_metadata, samples};
@@ -184,6 +185,23 @@ fn write_labels<'j>(labels: &[(&str, &str)], json: &'j mut Vec<u8>) -> Result<&'
     }
     json.push(b'}');
     metlog_wire::short::utf8(json).map_err(|_| Malformed)
+}
+
+/// Leaves out the series that rules drop. `None` if there are none.
+pub(crate) fn edit_series(request: &[u8], editor: Editor<'_>) -> Option<Edited> {
+    let mut edited = Edited::default();
+    let mut kept = Vec::with_capacity(request.len());
+    let mut series = Series::default();
+    let walked = each(request, SERIES, |message| {
+        series.read(message, None)?;
+        match editor.judge_labels(&series.labels) {
+            Fate::Drop(rule) => edited.count_dropped(rule, series.samples),
+            Fate::Keep | Fate::Remove(_) => put_bytes(SERIES, message, &mut kept),
+        }
+        Ok(())
+    });
+    walked.and_then(|()| each_metadata(request, |metadata| metadata.write(&mut kept))).ok()?;
+    (!edited.dropped.is_empty()).then(|| edited.leaving(kept))
 }
 
 /// Applies the privacy rules to each series' labels, and to the help texts.

@@ -30,6 +30,7 @@
 //! its own. All other values belong to the window in which they were received.
 pub(crate) mod annotation;
 mod earlier;
+mod edit;
 mod format;
 mod gauge;
 mod hidden;
@@ -42,6 +43,7 @@ mod values;
 
 pub use crate::sample::{Sample, Value};
 pub use annotation::{Annotation, Check, Event};
+pub(crate) use edit::edit_series;
 pub use format::{Scratch, Statsd};
 pub use gauge::GaugeDeltas;
 pub use metlog_model::carbon::sanitise;

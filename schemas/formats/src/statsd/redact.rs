@@ -175,8 +175,7 @@ impl LineWriter<'_> {
 
         // Decide which tags must go in the name before the rules run. A mask may contain any character, and must not
         // change where its tag is written.
-        let keys_in_name: HashSet<String> =
-            tags.iter().filter(|tag| has_separator(tag)).map(|(key, _)| key.clone()).collect();
+        let keys_in_name = keys_for_name(&tags);
         // Two sets cannot be added up, since a member of both would count only once.
         let is_additive = matches!(sample.kind, MetricKind::Counter | MetricKind::Timer) && timestamp.is_none();
         self.rules.tags(SeriesInfo { name: &name, service: None, is_additive }, &mut tags);
@@ -185,28 +184,7 @@ impl LineWriter<'_> {
         let value = member.as_ref().map_or(sample.value, |member| Value::Member(member.as_bytes()));
         let sample = Sample { value, ..sample };
 
-        let (name_tags, section_tags): (Vec<_>, Vec<_>) =
-            tags.partition(|(key, _)| !sample.is_dogstatsd || keys_in_name.contains(key));
-        let mut line = name.into_bytes();
-        put_name_tags(name_tags, sample.kind, &mut line);
-        line.push(b':');
-        put_value(&sample, &mut line);
-        line.push(b'|');
-        line.extend_from_slice(type_name(sample.kind, types).as_bytes());
-        if sample.rate != 1.0 {
-            line.extend_from_slice(format!("|@{}", sample.rate).as_bytes());
-        }
-        if let Some(micros) = timestamp {
-            // An invalid time stays negative, and is rejected when the line is read back.
-            line.extend_from_slice(format!("|T{}.{:06}", micros / SECOND, micros.rem_euclid(SECOND)).as_bytes());
-        }
-        // The `|#` is written even without tags, because it marks the dialect.
-        if sample.is_dogstatsd {
-            line.extend_from_slice(b"|#");
-        }
-        put_section_tags(&section_tags, &mut line);
-        self.lines.extend_from_slice(&line);
-        self.lines.push(b'\n');
+        put_line(name, tags, &keys_in_name, (sample, types, timestamp), &mut self.lines);
     }
 
     /// A sample's canonical name, and its tags as the rules must see them.
@@ -286,6 +264,46 @@ impl Lines for LineWriter<'_> {
     fn bad(&mut self, _: &[u8], reason: Reason) {
         self.redacted.rejected.push((reason.reason(), 1));
     }
+}
+
+/// A value, the type that it was sent as if it is a timer's, and its own time in µs since 1970 UTC.
+pub(super) type SentValue<'a> = (Sample<'a>, TimerTypes, Option<i64>);
+
+/// Appends a value's line, with this name and these tags in place of the sample's.
+pub(super) fn put_line(
+    name: String,
+    tags: impl Iterator<Item = Tag>,
+    keys_in_name: &HashSet<String>,
+    (sample, types, timestamp): SentValue<'_>,
+    lines: &mut Vec<u8>,
+) {
+    let (name_tags, section_tags): (Vec<_>, Vec<_>) =
+        tags.partition(|(key, _)| !sample.is_dogstatsd || keys_in_name.contains(key));
+    let mut line = name.into_bytes();
+    put_name_tags(name_tags, sample.kind, &mut line);
+    line.push(b':');
+    put_value(&sample, &mut line);
+    line.push(b'|');
+    line.extend_from_slice(type_name(sample.kind, types).as_bytes());
+    if sample.rate != 1.0 {
+        line.extend_from_slice(format!("|@{}", sample.rate).as_bytes());
+    }
+    if let Some(micros) = timestamp {
+        // An invalid time stays negative, and is rejected when the line is read back.
+        line.extend_from_slice(format!("|T{}.{:06}", micros / SECOND, micros.rem_euclid(SECOND)).as_bytes());
+    }
+    // The `|#` is written even without tags, because it marks the dialect.
+    if sample.is_dogstatsd {
+        line.extend_from_slice(b"|#");
+    }
+    put_section_tags(&section_tags, &mut line);
+    lines.extend_from_slice(&line);
+    lines.push(b'\n');
+}
+
+/// The keys of the tags that cannot follow `|#`.
+pub(super) fn keys_for_name(tags: &[Tag]) -> HashSet<String> {
+    tags.iter().filter(|tag| has_separator(tag)).map(|(key, _)| key.clone()).collect()
 }
 
 /// True if a tag contains a character that is a separator after `|#`.

@@ -8,7 +8,8 @@ use super::covered_since;
 use super::policy;
 use super::refusals::Refusals;
 use super::report::Report;
-use super::settings::{Cutoffs, Mode, Retention, ServicesOf, Settings, micros};
+use super::retention::RetentionRule;
+use super::settings::{Cutoffs, Mode, Settings, micros};
 use crate::catalog::{self, Cover, HourState, Manifest, Versions};
 use crate::codec::{self, Codec, RowFilter, is_joined};
 use crate::error::{Error, Result};
@@ -53,8 +54,7 @@ pub(super) type SkippedObjects = BTreeSet<(String, u64)>;
 pub(crate) struct Context {
     pub(super) storage: Storage,
     pub(super) settings: Settings,
-    pub(super) services_of: ServicesOf,
-    /// The time from which on [`Settings::shorter_by_service`] covers rows, in µs, once it is known.
+    /// The time from which on the rules that spare older rows hold, in µs, once it is known.
     covered_since: Option<i64>,
     /// The warehouse's URL, if tables are exported.
     pub(super) export_url: Option<String>,
@@ -111,7 +111,6 @@ impl Context {
             storage: store.into(),
             codec: Arc::new(codec::Parquet::new(settings.compression_level)),
             settings,
-            services_of: |loggers, _| Ok(loggers.clone()),
             covered_since: None,
             export_url: None,
             refusals: Refusals::default(),
@@ -157,7 +156,7 @@ impl Context {
         self.clock.check(&self.storage, &self.settings, mode).await?;
 
         // Any other time may still be replaced, by the first listener of a new warehouse.
-        if !self.settings.shorter_by_service.is_empty() && self.covered_since != Some(0) {
+        if self.settings.retention_rules().any(RetentionRule::spares_older_rows) && self.covered_since != Some(0) {
             self.covered_since = Box::pin(covered_since::find(&self.storage, self.store_time(), mode)).await;
         }
         Ok(())
@@ -166,16 +165,9 @@ impl Context {
     /// Returns the current *cutoffs* of a table's retention: the times before which its rows have expired. All rows
     /// before `floor`, in µs, expire as well.
     pub(super) fn cutoffs(&self, table: Table, floor: i64) -> Cutoffs {
-        let of = |retention: Option<&Retention>| Cutoffs::new(table, retention, self.clock.retention_time(), floor);
-        let mut cutoffs = of(self.settings.retention.get(table.name()));
-        if let Some(by_service) = self.settings.service_retention().filter(|_| table == Table::Messages) {
-            cutoffs = cutoffs.with_services(of(Some(&by_service)), self.services_of);
-        }
-        if let Some((times, since)) = self.settings.shorter_by_service.get(table.name()).zip(self.covered_since) {
-            let by_service = Retention { default: None, owners: times.clone() };
-            cutoffs = cutoffs.with_shorter(of(Some(&by_service)), since, self.services_of);
-        }
-        cutoffs
+        let cutoffs =
+            Cutoffs::new(table, self.settings.retention.get(table.name()), self.clock.retention_time(), floor);
+        cutoffs.covering_since(self.covered_since.unwrap_or(i64::MAX))
     }
 
     /// True if an hour ended so long ago that merged objects may replace its originals.

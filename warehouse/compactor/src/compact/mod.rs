@@ -51,6 +51,7 @@ mod policy;
 mod refusals;
 mod replace;
 mod report;
+mod retention;
 mod room;
 mod settings;
 mod shards;
@@ -62,10 +63,12 @@ mod work;
 pub use backlog::merge_status;
 pub use crashes::Step;
 pub use expire::cap::{CapObstacle, CapOutcome};
+pub use expire::counts::RuleCount;
 pub use lease::Role;
 pub use refusals::refusal_warning;
 pub use report::{Progress, Report, status};
-pub use settings::{Mode, Retention, Settings};
+pub use retention::{Retention, RetentionRule, Selection};
+pub use settings::{Mode, Settings};
 pub use verify::{Event, Finding, FindingOutcome, Scope, Totals};
 pub use work::default_workers;
 
@@ -175,13 +178,6 @@ impl Compactor {
     #[must_use]
     pub fn with_memory(mut self, memory_bytes: u64) -> Compactor {
         self.context.limits.memory_bytes = memory_bytes;
-        self
-    }
-
-    /// Sets how a message's service is found, for its retention. By default, the service is the logger.
-    #[must_use]
-    pub fn with_services(mut self, services_of: settings::ServicesOf) -> Compactor {
-        self.context.services_of = services_of;
         self
     }
 

@@ -3,11 +3,15 @@
 //! A warehouse that was created to keep each row only once has an empty marker at `ONE_COPY_KEY`. There the default is
 //! to replace. In a warehouse without the marker, the originals stay and the merged objects duplicate their rows.
 use super::context::Context;
+use super::retention::Selection;
 use super::settings::{Mode, Settings};
 use crate::error::Result;
 use crate::storage::Storage;
 use bytes::Bytes;
+use metlog_model::table::Table;
 use metlog_store::{EARLIER_ONE_COPY_KEY, ONE_COPY_KEY};
+use serde::Serialize;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The default delay between the end of an hour and the replacement of its originals. By then an hour has been merged
@@ -67,12 +71,43 @@ impl Replacement {
             return 0;
         }
 
-        // Compactors of different releases compare their checksums, so the text keeps its form.
-        let mut retention = settings.retention.clone();
-        retention.extend(settings.service_retention().map(|times| ("messages by service".to_owned(), times)));
-        let text = serde_json::to_vec(&(retention, settings.max_bytes, replace_after)).unwrap_or_default();
+        let text = serde_json::to_vec(&(digested(settings), settings.max_bytes, replace_after)).unwrap_or_default();
         crc32c::crc32c(&text).max(1)
     }
+}
+
+/// A table's retention in the text of [`Replacement::removal_digest`]. Compactors of different releases compare their
+/// checksums, so without filters, the text keeps its form.
+#[derive(Default, Serialize)]
+struct DigestedRetention<'s> {
+    default: Option<Duration>,
+    owners: BTreeMap<&'s str, Option<Duration>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    filters: Vec<(&'s str, Option<Duration>)>,
+}
+
+fn digested(settings: &Settings) -> BTreeMap<&str, DigestedRetention<'_>> {
+    let mut all = BTreeMap::<&str, DigestedRetention<'_>>::new();
+    for (table, retention) in &settings.retention {
+        let table = table.as_str();
+        if retention.default.is_some() {
+            all.entry(table).or_default().default = retention.default;
+        }
+        for rule in &retention.rules {
+            let (key, name) = match rule.selection() {
+                Selection::Service(name) if table == Table::Messages.name() => ("messages by service", name),
+                Selection::Logger(name) | Selection::Service(name) => (table, name),
+                // It follows from a logger's time.
+                Selection::ServiceSinceUpgrade(_) => continue,
+                Selection::Filter(text) => {
+                    all.entry(table).or_default().filters.push((text.as_str(), rule.keep));
+                    continue;
+                }
+            };
+            all.entry(key).or_default().owners.insert(name.as_str(), rule.keep);
+        }
+    }
+    all
 }
 
 /// True if the warehouse has the marker. A marker that an earlier release has put into `catalog/` is moved to the
@@ -88,4 +123,25 @@ async fn find_marker(storage: &Storage, mode: Mode) -> Result<bool> {
         let _ = storage.delete(vec![earlier.location]).await;
     }
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Retention, RetentionRule};
+
+    #[test]
+    fn digest_is_that_of_earlier_releases_until_a_filter_is_added() {
+        let keep = Duration::from_secs(3_600);
+        let digest = |rules| {
+            let retention = [("messages".to_owned(), Retention { default: None, rules })].into();
+            Replacement::AsSet.removal_digest(&Settings { retention, ..Settings::default() })
+        };
+        let of_logger = RetentionRule::of_logger("debug", keep);
+        let of_filter = RetentionRule::new(Table::Messages, Selection::Filter("type=a".into()), None).unwrap();
+
+        let earlier = br#"[{"messages":{"default":null,"owners":{"debug":{"secs":3600,"nanos":0}}}},null,null]"#;
+        assert_eq!(digest(vec![of_logger.clone()]), crc32c::crc32c(earlier));
+        assert_ne!(digest(vec![of_filter, of_logger]), crc32c::crc32c(earlier));
+    }
 }

@@ -1,16 +1,15 @@
 //! A compactor's [`Settings`], the [`Task`] of one pass, and the [`Cutoffs`] that follow from retention.
+use super::retention::{Retention, RetentionRule, Selection};
 use crate::codec::{RowFilter, times};
 use crate::layout;
-use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray};
+use arrow::array::{BooleanArray, RecordBatch};
 use arrow::error::ArrowError;
-use metlog_model::table::{Owner, Table};
+use metlog_filter::service;
+use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// Returns the service of each message, given the columns `logger` and `fields`.
-pub(super) type ServicesOf = fn(&StringArray, &ArrayRef) -> Result<StringArray, ArrowError>;
 
 /// A compactor's configuration. With the default settings, a compactor adds merged objects, and deletes none of the
 /// originals.
@@ -22,11 +21,6 @@ pub struct Settings {
     pub replace_after: Option<Duration>,
     /// How long rows are kept, by table name.
     pub retention: BTreeMap<String, Retention>,
-    /// How long messages are kept, by their service. A time for a message's logger takes precedence.
-    pub messages_by_service: BTreeMap<String, Duration>,
-    /// By table name, the shorter times that services get from the loggers with their names. They come before all
-    /// other times of a service or table, but spare the rows from before an upgrade (see `covered_since`).
-    pub shorter_by_service: BTreeMap<String, BTreeMap<String, Duration>>,
     /// Above this total size, the oldest hours are deleted.
     pub max_bytes: Option<u64>,
 }
@@ -34,36 +28,25 @@ pub struct Settings {
 impl Settings {
     /// True if any rows expire by their age.
     pub(super) fn has_retention(&self) -> bool {
-        !self.retention.is_empty() || !self.messages_by_service.is_empty()
+        !self.retention.is_empty()
     }
 
-    /// Returns [`Settings::messages_by_service`] as a retention whose owners are services, unless it is empty.
-    pub(super) fn service_retention(&self) -> Option<Retention> {
-        let owners = self.messages_by_service.clone();
-        (!owners.is_empty()).then_some(Retention { default: None, owners })
+    /// The shortest time for which any row of the table is kept. `None` if no row expires by its age.
+    pub fn shortest_retention(&self, table: Table) -> Option<Duration> {
+        let retention = self.retention.get(table.name())?;
+        retention.rules.iter().filter_map(|rule| rule.keep).chain(retention.default).min()
+    }
+
+    /// Returns the rules of all tables.
+    pub fn retention_rules(&self) -> impl Iterator<Item = &RetentionRule> {
+        self.retention.values().flat_map(|retention| &retention.rules)
     }
 }
 
 impl Default for Settings {
     fn default() -> Settings {
-        Settings {
-            compression_level: 1,
-            replace_after: None,
-            retention: BTreeMap::new(),
-            messages_by_service: BTreeMap::new(),
-            shorter_by_service: BTreeMap::new(),
-            max_bytes: None,
-        }
+        Settings { compression_level: 1, replace_after: None, retention: BTreeMap::new(), max_bytes: None }
     }
-}
-
-/// How long a table's rows are kept, by their event time.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Retention {
-    /// The retention of the rows to which no rule in `owners` applies. `None` keeps these rows for ever.
-    pub default: Option<Duration>,
-    /// The retention by logger or service, for tables that have such a column.
-    pub owners: BTreeMap<String, Duration>,
 }
 
 /// How thorough a pass is.
@@ -115,16 +98,12 @@ pub(super) fn micros(duration: Duration) -> i64 {
 #[derive(Debug, Clone)]
 pub(crate) struct Cutoffs {
     table: Table,
-    /// The cutoff for the rows whose logger or service has none in `owners`.
+    /// The cutoff for the rows that no rule selects.
     default: i64,
-    owners: BTreeMap<String, i64>,
-    /// The cutoffs of the messages whose logger has none in `owners`, by their service.
-    services: BTreeMap<String, i64>,
-    /// The later cutoffs of some services, which hold only for the rows from `covered_since` on.
-    shorter: BTreeMap<String, i64>,
+    /// The rules in their order, each with its cutoff.
+    rules: Vec<(RetentionRule, i64)>,
+    /// The rules that spare older rows hold only for the rows from this time on.
     covered_since: i64,
-    /// `None` if a row's service is not needed, or is its owner.
-    services_of: Option<ServicesOf>,
     /// As a filter, the cutoffs also match the rows from this time on. See [`Cutoffs::until`].
     ceiling: i64,
 }
@@ -132,29 +111,21 @@ pub(crate) struct Cutoffs {
 impl Cutoffs {
     /// Computes the cutoffs at the time `now`. All rows before `floor` expire too, which is how the size cap deletes.
     pub(super) fn new(table: Table, retention: Option<&Retention>, now: i64, floor: i64) -> Cutoffs {
-        let cutoff = |keep: &Duration| Hour::of(now.saturating_sub(micros(*keep)).max(floor)).start();
-        let owners = retention.into_iter().flat_map(|retention| &retention.owners);
+        let of_time = |keep: Duration| Hour::of(now.saturating_sub(micros(keep)).max(floor)).start();
+        let cutoff = |keep: Option<Duration>| keep.map_or(floor, of_time);
+        let rules = retention.into_iter().flat_map(|retention| &retention.rules);
         Cutoffs {
             table,
-            default: retention.and_then(|retention| retention.default.as_ref()).map_or(floor, cutoff),
-            owners: owners.map(|(owner, keep)| (owner.clone(), cutoff(keep))).collect(),
-            services: BTreeMap::new(),
-            shorter: BTreeMap::new(),
+            default: cutoff(retention.and_then(|retention| retention.default)),
+            rules: rules.map(|rule| (rule.clone(), cutoff(rule.keep))).collect(),
             covered_since: i64::MAX,
-            services_of: None,
             ceiling: i64::MAX,
         }
     }
 
-    /// Adds the cutoffs of services, which are the `owners` in `by_service`.
-    pub(super) fn with_services(self, by_service: Cutoffs, services_of: ServicesOf) -> Cutoffs {
-        Cutoffs { services: by_service.owners, services_of: Some(services_of), ..self }
-    }
-
-    /// Adds the cutoffs of [`Settings::shorter_by_service`], which are the `owners` in `by_service`.
-    pub(super) fn with_shorter(self, by_service: Cutoffs, covered_since: i64, services_of: ServicesOf) -> Cutoffs {
-        let services_of = (self.table == Table::Messages).then_some(services_of);
-        Cutoffs { shorter: by_service.owners, covered_since, services_of, ..self }
+    /// Lets the rules that spare older rows hold for the rows from this time on.
+    pub(super) fn covering_since(self, covered_since: i64) -> Cutoffs {
+        Cutoffs { covered_since, ..self }
     }
 
     /// Returns cutoffs under which no row expires.
@@ -168,12 +139,14 @@ impl Cutoffs {
         Cutoffs { ceiling, ..self }
     }
 
+    /// The cutoffs that hold for rows of any age.
     fn all(&self) -> impl Iterator<Item = i64> {
-        self.owners.values().chain(self.services.values()).copied().chain([self.default])
+        let rules = self.rules.iter().filter(|(rule, _)| !rule.spares_older_rows());
+        rules.map(|(_, cutoff)| *cutoff).chain([self.default])
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.all().all(|cutoff| cutoff == 0) && self.shorter.values().all(|cutoff| *cutoff <= self.covered_since)
+        self.all().all(|cutoff| cutoff == 0) && self.rules.iter().all(|(_, cutoff)| *cutoff <= self.covered_since)
     }
 
     /// True if every row of an hour has expired.
@@ -184,39 +157,74 @@ impl Cutoffs {
     /// Returns a checksum that identifies the retention rules under which an hour has expired, or `None` if there are
     /// none.
     ///
-    /// The rules are the default, and one for each entry in `owners`, `services` and `shorter`. The manifest keeps the
-    /// checksum once the hour has been searched for expired rows, so that the hour is read again only when these rules
-    /// change.
+    /// The manifest keeps the checksum once the hour has been searched for expired rows, so that the hour is read again
+    /// only when these rules change. Compactors of different releases share the manifests, so without filters, the text
+    /// keeps its form.
     pub(super) fn rules(&self, hour: Hour) -> Option<u32> {
-        let due: Vec<bool> = self.all().map(|cutoff| layout::end(hour) <= cutoff).collect();
-        let services: String = self.services.keys().map(|service| format!("{service:?}")).collect();
-        let is_due = |cutoff: i64| self.covered_since < layout::end(hour) && layout::end(hour) <= cutoff;
-        let shorter = self.shorter.iter().filter(|(_, cutoff)| is_due(**cutoff));
-        let shorter: String = shorter.map(|(service, _)| format!("<{service:?}")).collect();
+        let end = layout::end(hour);
+        let due: Vec<bool> = self.all().map(|cutoff| end <= cutoff).collect();
 
-        let rules = format!("{:?}{due:?}{services}{shorter}", self.owners.keys());
+        let mut owners = Vec::new();
+        let mut services = String::new();
+        let mut shorter = String::new();
+        let mut filters = String::new();
+        for (rule, cutoff) in &self.rules {
+            match rule.selection() {
+                Selection::Service(name) if self.table == Table::Messages => services += &format!("{name:?}"),
+                Selection::Logger(name) | Selection::Service(name) => owners.push(name),
+                Selection::ServiceSinceUpgrade(name) if self.covered_since < end && end <= *cutoff => {
+                    shorter += &format!("<{name:?}");
+                }
+                Selection::ServiceSinceUpgrade(_) => (),
+                Selection::Filter(text) => filters += &format!("?{text:?}"),
+            }
+        }
+        if filters.contains("service") {
+            filters += &serde_json::to_string(service::rules()).unwrap_or_default();
+        }
+
+        let rules = format!("{owners:?}{due:?}{services}{shorter}{filters}");
         (due.contains(&true) || !shorter.is_empty()).then(|| crc32c::crc32c(rules.as_bytes()))
     }
+
+    /// Returns the table's rules, in their order.
+    pub(super) fn each_rule(&self) -> impl Iterator<Item = &RetentionRule> {
+        self.rules.iter().map(|(rule, _)| rule)
+    }
+
+    /// Returns what decides about each row.
+    pub(super) fn decide(&self, rows: &RecordBatch) -> Result<Vec<Decision>, ArrowError> {
+        let times = times(self.table, rows)?;
+        let decision = |rule, cutoff: i64, time| Decision { rule, is_expired: !(cutoff..self.ceiling).contains(&time) };
+        let mut decisions = Vec::from_iter(times.iter().map(|time| decision(None, self.default, *time)));
+
+        // An earlier rule overwrites the later ones.
+        for (index, (rule, cutoff)) in self.rules.iter().enumerate().rev() {
+            let since = if rule.spares_older_rows() { self.covered_since } else { i64::MIN };
+            let selected = rule.filter().select(rows, service::rules())?;
+            for row in selected.values().set_indices().filter(|row| times[*row] >= since) {
+                decisions[row] = decision(Some(index), *cutoff, times[row]);
+            }
+        }
+        Ok(decisions)
+    }
+}
+
+/// What the [`Cutoffs`] say about one row.
+#[derive(Clone, Copy)]
+pub(super) struct Decision {
+    /// The index of the first rule that selects the row, if any does.
+    pub(super) rule: Option<usize>,
+    pub(super) is_expired: bool,
 }
 
 impl RowFilter for Cutoffs {
     fn matches(&self, rows: &RecordBatch) -> Result<BooleanArray, ArrowError> {
-        let definition = self.table.definition();
-        let times = times(self.table, rows)?;
-        let owners = match definition.owner {
-            Some(Owner::Column(name)) => rows.column_by_name(name).and_then(|column| column.as_string_opt::<i32>()),
-            _ => None,
-        };
-        let services = match (self.services_of, owners, rows.column_by_name("fields")) {
-            (Some(services_of), Some(loggers), Some(fields)) => Some(services_of(loggers, fields)?),
-            (Some(_), ..) => return Err(ArrowError::SchemaError("no column logger or fields".to_owned())),
-            (None, ..) => None,
-        };
-        let of_owner = |row| self.owners.get(owners?.value(row));
-        let service = |row: usize| Some(services.as_ref().or(owners)?.value(row));
-        let shorter = |row: usize| self.shorter.get(service(row)?).filter(|_| times[row] >= self.covered_since);
-        let of_service = |row: usize| shorter(row).or_else(|| self.services.get(service(row)?));
-        let cutoff = |row| *of_owner(row).or_else(|| of_service(row)).unwrap_or(&self.default);
-        Ok((0..rows.num_rows()).map(|row| Some(!(cutoff(row)..self.ceiling).contains(&times[row]))).collect())
+        // Recent objects are read with this filter only to see that they can be decoded, so spare them the rules.
+        let latest = self.rules.iter().map(|(_, cutoff)| *cutoff).fold(self.default, i64::max);
+        if times(self.table, rows)?.iter().all(|time| (latest..self.ceiling).contains(time)) {
+            return Ok(vec![false; rows.num_rows()].into());
+        }
+        Ok(self.decide(rows)?.iter().map(|decision| Some(decision.is_expired)).collect())
     }
 }

@@ -130,14 +130,15 @@ impl Run {
 
     pub(super) fn is_expired(&self, row: Row, now: i64) -> bool {
         let retention = self.settings.retention.get("messages");
-        let keep =
-            retention.and_then(|it| it.owners.get(DEBUG).filter(|_| row.logger() == DEBUG).or(it.default.as_ref()));
+        // The only rule is that for `DEBUG`.
+        let rule = retention.and_then(|it| it.rules.first()).filter(|_| row.logger() == DEBUG);
+        let keep = rule.map_or(retention.and_then(|it| it.default), |rule| rule.keep);
         keep.is_some_and(|keep| layout::end(row.hour()) + keep.as_micros() as i64 <= now)
     }
 
     /// True if objects may have been replaced in order to remove rows, by an erasure or by a logger's retention.
     pub(super) fn removes_rows(&self, model: &Model) -> bool {
-        model.has_started_erasing || self.settings.retention.values().any(|retention| !retention.owners.is_empty())
+        model.has_started_erasing || self.settings.retention_rules().next().is_some()
     }
 
     /// Commits the first Iceberg snapshot, so that every pass has a snapshot to keep readable.
@@ -335,7 +336,7 @@ impl Run {
         if !self.mixes_retentions {
             settings.retention = self.settings.retention.clone();
             for retention in settings.retention.values_mut() {
-                for keep in retention.default.iter_mut().chain(retention.owners.values_mut()) {
+                for keep in retention.default.iter_mut().chain(retention.rules.iter_mut().flat_map(|it| &mut it.keep)) {
                     *keep += lead;
                 }
             }

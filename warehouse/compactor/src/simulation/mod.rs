@@ -18,7 +18,7 @@ mod store;
 mod traces;
 mod watch;
 
-use crate::{Mode, Retention, Settings};
+use crate::{Mode, Retention, RetentionRule, Settings};
 use actors::{LISTENERS, Run};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
@@ -144,7 +144,8 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
     let replace_after = hours(&[0, 0, 1]);
     let default = hours(&[6]);
     let debug = hours(&[2, 9]).filter(|_| seed.is_multiple_of(3));
-    let retention = Retention { default, owners: debug.map(|keep| (DEBUG.to_owned(), keep)).into_iter().collect() };
+    let retention =
+        Retention { default, rules: Vec::from_iter(debug.map(|keep| RetentionRule::of_logger(DEBUG, keep))) };
     let settings =
         Settings { replace_after, retention: [("messages".to_owned(), retention)].into(), ..Settings::default() };
     let codec = Tiny { rows_max: [4, 100][random.random_range(0..2)], bug };
@@ -279,7 +280,7 @@ async fn settle(run: &Run) -> crate::Result<()> {
     run.reuse_segment();
     // A logger's expired rows stay in the table for as long as their segment is the listener's last, so store one more
     // segment.
-    for listener in (0..LISTENERS).filter(|_| !run.settings.retention["messages"].owners.is_empty()) {
+    for listener in (0..LISTENERS).filter(|_| !run.settings.retention["messages"].rules.is_empty()) {
         run.store_last_segment(listener).await?;
     }
     run.client.world().now += HOUR;

@@ -149,8 +149,8 @@ async fn rows_that_arrive_during_a_pass_are_merged_by_the_next() {
 #[tokio::test]
 async fn expired_rows_that_arrive_during_a_pass_are_removed_by_the_next() {
     let hour = Duration::from_secs(3_600);
-    let whole_hours = Retention { default: Some(hour), owners: Default::default() };
-    let one_logger = Retention { default: None, owners: [("debug".to_owned(), hour)].into() };
+    let whole_hours = Retention { default: Some(hour), rules: Vec::new() };
+    let one_logger = Retention { default: None, rules: vec![crate::RetentionRule::of_logger("debug", hour)] };
     for (retention, kept) in [(whole_hours, &[][..]), (one_logger, &["app"])] {
         for warehouse in Warehouse::both() {
             let mut settings = replacing();

@@ -283,7 +283,7 @@ async fn dry_run_announces_retention_replacing_and_the_cap_together() {
     }
     filled.store_unpartitioned(&filled.rows(Table::Messages, [3, 20, 70], 10_000)).await;
     let hours = |count: i64| Duration::from_micros((count * HOUR).unsigned_abs());
-    let keep = Retention { default: Some(hours(50)), owners: [("debug".to_owned(), hours(6))].into() };
+    let keep = Retention { default: Some(hours(50)), rules: vec![crate::RetentionRule::of_logger("debug", hours(6))] };
     let mut floors = std::collections::BTreeSet::new();
     for replace_after in [None, Some(hours(1))] {
         for cap in [None, Some(550_000), Some(450_000), Some(350_000), Some(250_000)] {

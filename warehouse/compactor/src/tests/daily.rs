@@ -128,7 +128,7 @@ async fn day_that_has_begun_to_expire_has_no_daily_object() {
         warehouse.compact(Mode::Complete, &Settings::default()).await;
         let keep = Duration::from_secs(3_600 * warehouse.age(if by_logger { 4 } else { 1 }).unsigned_abs());
         let retention = match by_logger {
-            true => Retention { default: None, owners: [("secret".to_owned(), keep)].into() },
+            true => Retention { default: None, rules: vec![crate::RetentionRule::of_logger("secret", keep)] },
             false => Retention { default: Some(keep), ..Retention::default() },
         };
         let settings = Settings { retention: [("messages".to_owned(), retention)].into(), ..Settings::default() };

@@ -146,7 +146,8 @@ async fn follows_retention_in_the_unknown_partition() {
 
 #[tokio::test]
 async fn object_leaves_the_snapshot_half_an_hour_before_it_is_deleted() {
-    let debug = Retention { default: None, owners: [("debug".to_owned(), Duration::from_secs(3_600))].into() };
+    let debug =
+        Retention { default: None, rules: vec![crate::RetentionRule::of_logger("debug", Duration::from_secs(3_600))] };
     let replacing = Settings { replace_after: Some(Duration::from_secs(1_800)), ..Settings::default() };
     for (case, retention, expected) in [
         ("join", Retention::default(), &["a", "b", "c", "d", "y", "z"][..]),
@@ -246,7 +247,8 @@ async fn retention_by_logger_waits_for_running_queries_on_a_low_disk() {
         .await;
     warehouse.store(5, "app", &["new"]).await;
     warehouse.export(Mode::Complete, &Settings::default()).await;
-    let debug = Retention { default: None, owners: [("debug".to_owned(), Duration::from_secs(3_600))].into() };
+    let debug =
+        Retention { default: None, rules: vec![crate::RetentionRule::of_logger("debug", Duration::from_secs(3_600))] };
     let settings = Settings { retention: [("messages".to_owned(), debug)].into(), ..Settings::default() };
     let cramped = || {
         let mut compactor = warehouse.exporter(&settings);
@@ -299,7 +301,8 @@ async fn erasure_deletes_the_links_that_have_its_rows() {
 
 #[tokio::test]
 async fn snapshot_stays_readable_while_room_is_made_on_a_full_volume() {
-    let old = Retention { default: None, owners: [("old".to_owned(), Duration::from_secs(3_600))].into() };
+    let old =
+        Retention { default: None, rules: vec![crate::RetentionRule::of_logger("old", Duration::from_secs(3_600))] };
     let by_logger = Settings { retention: [("messages".to_owned(), old)].into(), ..Settings::default() };
     for settings in [keep_hours(24), by_logger] {
         let warehouse = Warehouse::local();

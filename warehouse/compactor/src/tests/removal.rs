@@ -1,7 +1,7 @@
 //! Tests of the three ways in which rows are removed: retention, the size cap and erasure.
 use super::*;
 use crate::codec::Codec;
-use crate::{Place, Retention};
+use crate::{Place, Retention, RetentionRule, Selection};
 use metlog_model::object_path::ObjectPath;
 use std::time::Duration;
 
@@ -10,8 +10,10 @@ fn hours(count: u64) -> Duration {
 }
 
 pub(super) fn keeping(table: Table, default: Option<u64>, owners: &[(&str, u64)]) -> Settings {
-    let owners = owners.iter().map(|(owner, keep)| ((*owner).to_owned(), hours(*keep))).collect();
-    let retention = Retention { default: default.map(hours), owners };
+    let selection = if table == Table::Messages { Selection::Logger } else { Selection::Service };
+    let rule = |&(owner, keep): &(&str, u64)| RetentionRule::new(table, selection(owner.into()), Some(hours(keep)));
+    let rules = owners.iter().map(|owner| rule(owner).unwrap()).collect();
+    let retention = Retention { default: default.map(hours), rules };
     Settings { retention: [(table.name().to_owned(), retention)].into(), ..Settings::default() }
 }
 

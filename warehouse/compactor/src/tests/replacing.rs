@@ -254,8 +254,10 @@ async fn retention_the_cap_and_erasure_delete_before_they_write_on_a_full_volume
             let keeping =
                 |retention| Settings { retention: [("messages".into(), retention)].into(), ..earlier.clone() };
             let settings = match case {
-                "retention" => keeping(Retention { default: Some(day), owners: [].into() }),
-                "retention of a logger" => keeping(Retention { default: None, owners: [("old".into(), day)].into() }),
+                "retention" => keeping(Retention { default: Some(day), rules: Vec::new() }),
+                "retention of a logger" => {
+                    keeping(Retention { default: None, rules: vec![crate::RetentionRule::of_logger("old", day)] })
+                }
                 "cap" => {
                     Settings { max_bytes: Some(status.tables.values().map(|it| it.bytes).sum::<u64>() - 1), ..earlier }
                 }
@@ -311,7 +313,10 @@ async fn copy_that_has_the_rows_of_a_damaged_original_is_never_given_up() {
         warehouse.compact(Mode::Complete, &Settings::default()).await;
         let damaged = warehouse.keys_hours_ago(72).await.remove(1);
         warehouse.flip_bit(&damaged, 1).await;
-        let retention = Retention { default: None, owners: [("old".into(), Duration::from_secs(86_400))].into() };
+        let retention = Retention {
+            default: None,
+            rules: vec![crate::RetentionRule::of_logger("old", Duration::from_secs(86_400))],
+        };
         let keeping = Settings { retention: [("messages".into(), retention)].into(), ..Settings::default() };
         let mut compactor = warehouse.compactor(&if case == "split" { replacing() } else { keeping });
         if case == "full volume" {

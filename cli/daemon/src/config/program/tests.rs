@@ -14,6 +14,7 @@ fn the_agent_refuses_what_only_listen_does() {
         ("[warehouse]\ncompactor = 'listener'", "warehouse.compactor"),
         ("[warehouse]\nmax_bytes = '1GiB'", "warehouse.max_bytes"),
         ("[warehouse.retention]\nmessages = '2d'", "warehouse.retention"),
+        ("[[warehouse.retention_rules]]\nwhere = 'type=a'\nkeep = '2d'", "warehouse.retention_rules"),
         ("[warehouse.logger_retention]\na = '2d'", "warehouse.logger_retention"),
         ("[warehouse.service_retention]\na = '2d'", "warehouse.service_retention"),
         ("[mesh]\ndiscovery = 'static'\npeers = ['a=127.0.0.1:9']", "mesh"),

@@ -12,8 +12,20 @@ use regex::Regex;
 use toml::de::DeValue;
 
 /// The keys that change a row.
-const ACTIONS: [&str; 10] =
-    ["extract", "rename", "set", "payload_from", "time_from", "logger_from", "logger", "remove", "severity", "service"];
+const ACTIONS: [&str; 12] = [
+    "extract",
+    "rename",
+    "set",
+    "payload_from",
+    "time_from",
+    "logger_from",
+    "logger",
+    "type_from",
+    "type",
+    "remove",
+    "severity",
+    "service",
+];
 /// The longest key or value of a constant field. Lengths are limited because every journal record repeats the constant
 /// fields, and each series must stay within the limit on its tags.
 const FIELD_BYTES_MAX: usize = 255;
@@ -62,7 +74,7 @@ pub(super) fn read(root: &mut Section<'_>) -> Vec<Rule> {
 }
 
 fn rule(mut section: Section<'_>) -> Rule {
-    let tables = [Table::Messages, Table::Spans].map(|table| (table.name(), table));
+    let tables = [Table::Messages, Table::Spans, Table::Metrics, Table::Samples].map(|table| (table.name(), table));
     let table = section.read("table", values::choice(&tables)).unwrap_or(Table::Messages);
     let parse = |value: &DeValue<'_>| {
         let filter = Filter::parse(table, &values::text(value)?).map_err(ValueError::refused)?;
@@ -84,6 +96,8 @@ fn rule(mut section: Section<'_>) -> Rule {
     rule.time_from = time_field(&mut section);
     rule.logger_from = section.read("logger_from", values::text);
     rule.logger = section.read("logger", values::text);
+    rule.type_from = section.read("type_from", values::text);
+    rule.r#type = section.read("type", values::text);
     rule.remove = section.read("remove", values::texts).unwrap_or_default();
     rule.severity = section.read("severity", values::severity);
     rule.service = section.read("service", values::text);
@@ -105,12 +119,16 @@ fn time_field(section: &mut Section<'_>) -> Option<TimeField> {
     Some(TimeField::new(key?, format.as_deref(), zone.unwrap_or_default()))
 }
 
+/// True if a filter has `severity<`, which is easily taken to select the less severe messages.
+pub(super) fn selects_errors(filter: &Filter) -> bool {
+    let text = filter.to_string();
+    text.split([' ', '(']).any(|word| word.starts_with("severity<")) && !text.contains("not ")
+}
+
 /// Returns warnings if a rule is valid, but probably does not do what was intended.
 pub(super) fn warnings(rule: &Rule) -> Vec<String> {
     let mut warnings = Vec::new();
-    let filter = rule.filter.to_string();
-    let compares_severity = filter.split([' ', '(']).any(|word| word.starts_with("severity<"));
-    if rule.drops && compares_severity && !filter.contains("not ") {
+    if rule.drops && selects_errors(&rule.filter) {
         warnings
             .push("it drops errors and keeps debug lines, since errors have lower numbers: use `severity>`".to_owned());
     }
@@ -137,8 +155,10 @@ fn check(section: &Section<'_>, rule: &Rule) {
         }
         _ => (),
     }
-    if rule.logger.as_ref().is_some_and(|name| name.len() > NAME_BYTES_MAX) {
-        section.problem("logger", format!("is longer than {NAME_BYTES_MAX} bytes"));
+    for (key, name) in [("logger", &rule.logger), ("type", &rule.r#type)] {
+        if name.as_ref().is_some_and(|name| name.len() > NAME_BYTES_MAX) {
+            section.problem(key, format!("is longer than {NAME_BYTES_MAX} bytes"));
+        }
     }
     if rule.drops && !section.has("where") {
         section.problem("where", "is required with `drop`, which would otherwise leave out everything");
@@ -149,13 +169,37 @@ fn check(section: &Section<'_>, rule: &Rule) {
             section.problem(key, format!("needs `{needed}`"));
         }
     }
-    for key in ["payload_from", "time_from", "logger_from", "logger"] {
+    if matches!(rule.filter.table(), Table::Metrics | Table::Samples) {
+        return check_for_series(section, rule);
+    }
+    for key in ["payload_from", "time_from", "logger_from", "logger", "type_from", "type"] {
         if section.has(key) && rule.filter.table() != Table::Messages {
             section.problem(key, "is only for messages");
         }
     }
     if section.has("severity") && rule.filter.table() != Table::Messages {
         section.problem("severity", "spans have no severity");
+    }
+}
+
+fn check_for_series(section: &Section<'_>, rule: &Rule) {
+    for key in ACTIONS.into_iter().filter(|key| *key != "remove" && section.has(key)) {
+        section.problem(key, "is not for metrics, which a rule can only `drop`, or `remove` tags from");
+    }
+
+    let is_of_samples = rule.filter.table() == Table::Samples;
+    if is_of_samples && section.has("remove") {
+        let message = "Prometheus's totals cannot be merged: remove the label in the sender, or `drop` the series";
+        section.problem("remove", message);
+    }
+    if !rule.can_select_series() {
+        let message = match is_of_samples {
+            true => "can ask only for name, job and instance; with `table = \"metrics\"`, any label is tags.<key>",
+            false => {
+                "can ask only for name, kind, service and tags.<key>, since rules run before values are aggregated"
+            }
+        };
+        section.problem("where", message);
     }
 }
 

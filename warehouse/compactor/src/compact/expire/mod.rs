@@ -10,8 +10,10 @@
 //! the hour is 31 days old    all objects are deleted
 //! ```
 //!
-//! `cap` decides which hours expire early for lack of room, and `sweep` expires the entries of the trace index.
+//! `cap` decides which hours expire early for lack of room, `counts` counts the rows of each rule, and `sweep` expires
+//! the entries of the trace index.
 pub(super) mod cap;
+pub(super) mod counts;
 pub(super) mod remaining;
 pub(super) mod sweep;
 
@@ -21,7 +23,7 @@ use super::integrity::rows::Recording;
 use super::plan::rules::{Removal, removal};
 use super::replace::filter::Matching;
 use super::report::Report;
-use super::settings::Task;
+use super::settings::{Mode, Task};
 use super::soundness::CopyChecker;
 use super::traces::note_traces;
 use crate::catalog::{Cover, HourState, Manifest, State};
@@ -30,6 +32,7 @@ use crate::error::{Error, Result};
 use crate::layout::{Day, MergedId};
 use crate::read::Resolver;
 use crate::storage::Listed;
+use counts::Counting;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use object_store::ObjectMeta;
@@ -100,9 +103,10 @@ impl Expirer<'_> {
         let resolver = Resolver { storage: &context.storage, table, hot: None };
         let visible = resolver.resolve(manifest, hour, objects, |_| true)?.into_iter().map(|it| it.meta).collect();
         let recording = Recording { filter, hashes: Default::default() };
+        let counting = Counting::new(cutoffs);
         // An erasure records the hashes of the rows that it removes, so that the rows are recognised if a restore
         // brings them back. Retention needs no such record, because restored rows simply expire again.
-        let counted: &dyn RowFilter = if task.erase.is_some() { &recording } else { filter };
+        let counted: &dyn RowFilter = if task.erase.is_some() { &recording } else { &counting };
         let matching = context.find_matching(table, visible, counted, self.report).await?;
         let checker = CopyChecker { context, table, cutoffs, skipped: self.skipped };
         let state = manifest.hour_mut(hour);
@@ -125,6 +129,8 @@ impl Expirer<'_> {
             note_erased(&context.storage, table, hour, recording.hashes.into_inner()).await?;
             let metas = matching.into_iter().map(|(meta, _)| meta).collect();
             note_traces(context, table, hour.into(), metas, filter, self.report).await?;
+        } else if task.mode != Mode::DryRun {
+            counting.log(table, hour);
         }
         Ok(Due::Rows(inputs))
     }

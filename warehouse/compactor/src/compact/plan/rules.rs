@@ -136,10 +136,12 @@ mod tests {
     #[test]
     fn hour_is_deleted_unread_only_when_every_rule_has_expired_it() {
         let hours = |count: u64| Duration::from_secs(count * 3_600);
-        let owners = [("debug".to_owned(), hours(10))].into();
-        let retention = Retention { default: Some(hours(100)), owners };
+        let rules = vec![crate::RetentionRule::of_logger("debug", hours(10))];
+        let retention = Retention { default: Some(hours(100)), rules };
         let cutoffs = Cutoffs::new(TABLE, Some(&retention), AT.start(), 0);
         let checked = cutoffs.rules(Hour(989));
+        // Manifests have the checksums of earlier releases.
+        assert_eq!(checked, Some(crc32c::crc32c(br#"["debug"][true, false]"#)));
         let other = checked.map(|rules| !rules);
         for (case, hour, checked_rules, is_erasure, expected) in [
             ("within every retention", 990, None, false, Removal::Nothing),
