@@ -42,6 +42,8 @@ fn demo_has_history_only_in_an_empty_installation() {
     for table in ["messages", "metrics", "samples", "spans"] {
         assert!((25..=27).contains(&old(&demo, table, "count(distinct date_trunc('hour', timestamp))")), "{table}");
     }
+    let regions = demo.ask("select region from reports.revenue_by_region order by 1");
+    assert_eq!(regions, json!([{"region": "Americas"}, {"region": "Asia"}, {"region": "Europe"}]));
     // The one incident lies in the last hour.
     let hours = demo.ask(
         "select count(*) filter (where timestamp > now() - interval '1 hour') as last, count(*) as total from messages \
