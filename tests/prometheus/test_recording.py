@@ -331,20 +331,39 @@ def test_restricted_readers_get_the_results_of_their_job_and_no_other_team_s_ale
         assert {it["labels"]["alertname"] for it in get(user, "alerts")["alerts"]} == expected
 
 
-def test_a_server_without_a_listener_says_that_it_cannot_record(start, file, binary, tmp_path):
+def test_a_server_without_a_listener_records_and_keeps_its_results(start, file, tmp_path):
+    warehouse = tmp_path / "warehouse"
+    listener = start(name="web", command="listen", warehouse=warehouse)
+    write(listener.port, series("depth", [(int(clock.now()) - 5, 3)], job="shop"))
+    with Stub() as hook:
+        extra = f'[alert]\nwebhook = "http://{hook.address}/"\n[fleet]\ntimeout = "30s"\n'
+        server = start(extra, name="web2", command="serve", warehouse=warehouse, roll="1h")
+        assert values(server, "depth") == [3] and not list(server.folder.glob("data/*.results"))
+
+        rules = record("r:sum", "sum(depth)"), record("r:twice", "r:sum * 2"), {"alert": "Deep", "expr": "r:twice > 5"}
+        put(file, group("main", *rules))
+        until("the alert on a result", lambda: "team.yml:Deep" in told(hook, "firing"), 60)
+        before = samples(server, "r:twice")
+        server.kill()
+        file.unlink()
+        server.start()
+        assert samples(server, "r:twice").items() >= before.items() and set(before.values()) == {6}
+        server.stop()
+
+    other = start(name="other", command="serve", warehouse=warehouse)
+    assert samples(other, "r:twice").items() >= before.items()
+    assert other.sql("select count(*) as n from listeners") == [{"n": 1}]
+    other.stop()
+
+
+def test_check_counts_recording_rules_and_refuses_invalid_ones(file, binary, tmp_path):
     put(file, group("main", record("r:one", "vector(1)")))
-    (tmp_path / "warehouse").mkdir()
-    metlog = start(command="serve", warehouse=tmp_path / "warehouse")
-    [[rule]] = (it["rules"] for it in api(metlog.url, "rules")["groups"])
-    assert rule["health"] == "err"
-    for said in [rule["lastError"], metlog.log(), metlog.get("/alerts").decode()]:
-        assert "cannot store results" in said
-    metlog.stop()
+    (config := tmp_path / "metlog.toml").write_text(f'data = "{tmp_path}/data"\n[web]\nreports = "{file.parent}"\n')
 
     def check():
-        return subprocess.run([binary, "check", "--config", metlog.config], capture_output=True, text=True, check=False)
+        return subprocess.run([binary, "check", "--config", config], capture_output=True, text=True, check=False)
 
-    assert re.search("recording rules +1; `metlog serve` cannot store results", check().stdout)
+    assert re.search("recording rules +1\n", check().stdout)
     for rule, why in [
         (record("r", "rate(up)"), "range vector"),
         (record("r", "up[5m]"), "range vector"),

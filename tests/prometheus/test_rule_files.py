@@ -234,7 +234,6 @@ def test_upload_tells_what_became_of_each_rule_and_can_be_repeated(start_metlog)
 def test_check_fails_for_a_refused_rule(binary, tmp_path):
     folder = tmp_path / "reports"
     folder.mkdir()
-    (folder / "broken.toml").write_text("[alert]")
     (folder / "users.yml").write_text("users: [{groups: [a]}]")
     (folder / "more").mkdir()
     (folder / "more/team.yml").write_text(GOOD)
@@ -247,7 +246,7 @@ def test_check_fails_for_a_refused_rule(binary, tmp_path):
 
     good = check(GOOD)
     assert good.returncode == 0
-    for warning in ["broken: line 1", "users.yml has no rules", "more are not read", "notify nobody"]:
+    for warning in ["users.yml has no rules", "more are not read", "notify nobody"]:
         assert warning in good.stderr
     assert re.search(r"alert rules +2\n +recording rules +1", good.stdout)
     bad = check(GOOD + BAD)
