@@ -166,7 +166,7 @@ def test_alert_fires_on_new_and_regressed_exceptions(start_metlog):
     decide(metlog, "resolve", "shop", "It's :new")
     assert "status resolved" in text(metlog.get(f"{page.path}?{page.query}").decode())
     until("it resolves", lambda: firing() == [], 120)
-    raised(metlog, "shop", "It's :new", "2.1")
+    raised(metlog, "shop", "It's :new", "2.1", said="no stock")
     until("it fires again", lambda: firing() == [labels | {"status": "regressed"}], 120)
 
 
@@ -323,3 +323,118 @@ def test_nested_attributes_are_fields_and_stay_json(start_metlog):
     [row] = found.split('<tr class="server-error">')[1:]
     assert "status= 500" in text(row)
     assert rows(inbox(metlog))[0].startswith("TypeError at index.js:2")
+
+
+def spans(metlog, service, ages, kind=None, said="", environment=None, user=None, fails=True):
+    """Sends a request for each age in seconds, with an exception without a stack trace if it has a `kind`."""
+    before = metlog.one("select count(*) from spans")
+    event = {"name": "exception", "attributes": attributes({"exception.type": kind or "", "exception.message": said})}
+    sent = []
+    for number, ago in enumerate(ages):
+        start = clock.now_ns() - int(ago * 10**9)
+        ids = {"traceId": f"{before + number + 1:032x}", "spanId": f"{before + number + 1:016x}"}
+        times = {"startTimeUnixNano": str(start), "endTimeUnixNano": str(start + 10**6)}
+        about = {"attributes": attributes({"enduser.id": f"{user}{number}"} if user else {})}
+        outcome = {"status": {"code": 2 * fails}, "events": [event] if kind else []}
+        sent.append({"name": "GET /", "kind": 2} | ids | times | about | outcome)
+    where = {"service.name": service} | ({"deployment.environment.name": environment} if environment else {})
+    own = {"resource": {"attributes": attributes(where)}, "scopeSpans": [{"spans": sent}]}
+    send_otlp(metlog, "traces", {"resourceSpans": [own]})
+    until("the spans", lambda: metlog.one("select count(*) from spans") == before + len(sent))
+    return [span["traceId"] for span in sent]
+
+
+def news(metlog):
+    sql = "select exception, status, occurrences from :new_exceptions order by 1, 3"
+    return [
+        tuple(row.values())
+        for row in json.loads(metlog.get(f"/explore/export?format=json&sql={urllib.parse.quote(sql)}"))
+    ]
+
+
+def test_errors_without_a_stack_trace_are_told_apart_by_their_message(start_metlog):
+    metlog = start_with_otlp(start_metlog)
+    spans(metlog, "billing", [30 * 3600], "*errors.errorString", "order 7 was canceled")
+    spans(metlog, "billing", [60], "*errors.errorString", "order 812 was canceled")
+    spans(metlog, "billing", [50, 40], "*errors.errorString", "ledger is out of balance")
+    assert news(metlog) == [("errorString", "new", 2)]
+
+    # The log has the stack trace that the spans lack, but only for one of the two bugs.
+    log(metlog, "shop", *[thrown("TypeError: no cart 12\n    at find (/app/cart.js:4:9)")] * 3)
+    spans(metlog, "shop", [60] * 3, "TypeError", "no cart 5")
+    spans(metlog, "shop", [60], "TypeError", "price is not a number")
+    assert news(metlog)[:-1] == [("TypeError", "new", 1), ("TypeError at cart.js:4", "new", 3)]
+
+
+def test_what_a_release_decided_about_a_type_covers_its_known_messages_only(start_metlog):
+    metlog = start_with_otlp(start_metlog)
+    # In June 2025, `errorString` was ignored and `wrapError` resolved, each with the ID of the whole type.
+    shutil.copytree(Path(__file__).with_name("released_decisions"), metlog.folder / "warehouse/saved/exceptions")
+    spans(metlog, "billing", [40 * 86400, 60], "*errors.errorString", "context canceled")
+    spans(metlog, "billing", [7200, 60], "*errors.errorString", "stream was closed")
+    spans(metlog, "billing", [30], "*errors.errorString", "ledger is out of balance")
+    spans(metlog, "billing", [7200, 60], "*fmt.wrapError", "cannot charge")
+
+    def shown(status):
+        return sorted(re.match(r"\w+( new| regressed)? \w+", row)[0] for row in rows(inbox(metlog, f"status={status}")))
+
+    for _ in ["as stored", "as copied"]:
+        assert shown("ignored") == ["errorString context", "errorString stream"]
+        assert shown("open") == ["errorString new ledger", "wrapError regressed cannot"]
+    files = [path.read_text() for path in metlog.folder.glob("warehouse/saved/exceptions/*.toml")]
+    assert sum("closed =" in file for file in files) == 2, "so the new one is not covered once it is older"
+
+
+def test_staging_counts_neither_among_the_users_nor_for_the_status_of_production(start_metlog):
+    metlog = start_with_otlp(start_metlog)
+    spans(metlog, "cart", [60] * 3, "KeyError", environment="production", user="customer")
+    spans(metlog, "cart", [86400] + [60] * 20, "KeyError", environment="staging", user="tester")
+    spans(metlog, "cart", [60], "DraftError", environment="staging")
+
+    def summary(query):
+        return text(metlog.get(f"/exceptions/one?service=cart&id=KeyError&{query}").decode())
+
+    def badges(environment=""):
+        return sorted(
+            re.match(r"\w+( new| regressed)?", row)[0] for row in rows(inbox(metlog, f"environment={environment}"))
+        )
+
+    tab = dict(links(metlog.get("/services?service=cart&environment=production").decode()))["Exceptions"]
+    listing = card(metlog, tab, "in-this-time-range")
+    assert [row.split()[:4] for row in rows(listing)] == [["KeyError", "new", "cart", "3"]]
+    assert "failed spans 3 users 3 first" in text(metlog.get(dict(links(listing))["KeyError"]).decode())
+    assert "users 3 in production, 20 in staging" in summary("").replace(" ,", ",")
+    assert [badges(), badges("staging")] == [["DraftError new", "KeyError new"], ["DraftError new", "KeyError"]]
+
+    assert [decide(metlog, "resolve", "cart", name) for name in ["KeyError", "DraftError"]] == [303, 303]
+    for name in ["KeyError", "DraftError"]:
+        spans(metlog, "cart", [0], name, environment="staging")
+    assert [badges(), badges("production")] == [["DraftError regressed"], []]
+    assert "status regressed" in summary("environment=staging") and news(metlog) == [("DraftError", "regressed", 2)]
+    spans(metlog, "cart", [0], "KeyError", environment="production")
+    assert [badges(), badges("production")] == [["DraftError regressed", "KeyError regressed"], ["KeyError regressed"]]
+
+
+def test_a_services_page_calls_new_only_what_is_new(start_metlog):
+    metlog = start_metlog()
+    raised(metlog, "shop", "OldError", hours_ago=3)
+    for exception in ["OldError", "KeyError"]:
+        raised(metlog, "shop", exception)
+
+    found = rows(card(metlog, "/services?service=shop", "most-frequent-errors"))
+    assert [(row.split()[0], " new " in row) for row in found] == [("KeyError", True), ("OldError", False)]
+
+
+def test_an_incident_names_only_an_exception_of_its_failed_requests(start_metlog):
+    metlog = start_with_otlp(start_metlog)
+    stray = {"attributes": attributes({"exception.type": "KeyError"})}
+    for service in ["pay", "mail", "stock"]:
+        spans(metlog, service, range(5, 3000, 15), fails=False)
+        traces = spans(metlog, service, range(65, 245, 15), "TimeoutError" if service == "pay" else None)
+        log(metlog, service, *[stray] * 30, minutes_ago=3)
+    logged = {"attributes": attributes({"exception.type": "OSError"})}
+    log(metlog, "stock", *(logged | {"traceId": trace} for trace in traces), minutes_ago=3)
+
+    sentences = re.findall(r"<li .*?<p>(.*?)</p>", metlog.get("/incidents").decode())
+    named = {re.search(r"(\w+) fails", text(it))[1]: re.findall(r"new exception (\w+)", text(it)) for it in sentences}
+    assert named == {"pay": ["TimeoutError"], "mail": [], "stock": ["OSError"]}

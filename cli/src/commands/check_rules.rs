@@ -126,8 +126,8 @@ impl Planner {
         if query.timing.is_some() {
             return metlog_promql::check(&query.filled.sql).map(|()| None).map_err(|error| error.message);
         }
-        let sql = query.filled.sql.clone();
-        if regex!(r#"(?i):(incidents|new_exceptions)|\b(from|join)\s+"?(senders|listeners)\b|\b(reports|kept)"?\."#).is_match(&sql) {
+        let sql = query.sql_with_empty_tables();
+        if regex!(r#"(?i)\b(from|join)\s+"?(senders|listeners)\b|\b(reports|kept)"?\."#).is_match(&sql) {
             return Ok(None);
         }
         match self.runtime.block_on(async { self.engine.query(&sql).await.map(|rows| rows.schema()) }) {

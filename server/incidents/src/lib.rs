@@ -27,5 +27,7 @@ pub use metlog_filter::conventions;
 pub use read::cache::Cache;
 pub use read::earlier::earlier_times;
 pub use read::peers::dependencies;
-pub use read::warehouse::{Error, NewException, Reply, Row, Rows, SqlForTime, Warehouse, rows as read_rows};
+pub use read::warehouse::{
+    Error, NewException, Reply, Row, Rows, SqlForTime, Trouble, TroubledRows, Warehouse, rows as read_rows,
+};
 pub use report::Report;

@@ -12,7 +12,7 @@ use crate::statement::Prepared;
 use arrow::array::RecordBatch;
 use futures::future::{BoxFuture, FutureExt, TryFutureExt};
 use metlog_engine::{Error, ErrorKind, Permissions};
-use metlog_incidents::{Cache, Incident, Memory, NewException, Reply, Report, Rows, Severity, Warehouse};
+use metlog_incidents::{Cache, Incident, Memory, NewException, Reply, Report, Rows, Severity, Trouble, Warehouse};
 use metlog_model::sql::string;
 use metlog_model::time::MINUTE;
 use metlog_promql::Timing;
@@ -158,19 +158,13 @@ impl Warehouse for Reader<'_> {
 
     fn new_exception(
         &self,
-        service: String,
+        trouble: Trouble,
         time: std::ops::Range<Micros>,
         start: Micros,
     ) -> Reply<'_, Option<NewException>> {
         Box::pin(async move {
-            let range = Range::from_instants(time.start, time.end);
             let run = |sql: String| (self.run)(Prepared::from_text(&sql, None));
-            let mut all = exceptions::find(&run, &range, None).await.map_err(from_engine)?;
-            all.retain(|exception| exception.service == service);
-            exceptions::add_history(&run, &mut all, start..time.start).await.map_err(from_engine)?;
-            let is_new = |exception: &exceptions::Exception| exception.first >= time.start;
-            exceptions::add_oldest(&run, &mut all, start, &is_new).await.map_err(from_engine)?;
-            let new = all.into_iter().find(is_new);
+            let new = exceptions::new_in(&run, &trouble, time, start).await.map_err(from_engine)?;
             Ok(new.map(|exception| NewException { id: exception.id, name: exception.name }))
         })
     }
@@ -221,6 +215,16 @@ impl Reader<'_> {
 }
 
 impl Prepared {
+    /// Returns the SQL with `:incidents` and `:new_exceptions` as tables without rows, so that it can be planned.
+    pub fn sql_with_empty_tables(&self) -> String {
+        let empty = |name: &str| match name {
+            PARAMETER => Some(table(&[])),
+            exceptions::PARAMETER => Some(exceptions::table_with("")),
+            _ => None,
+        };
+        parameter::fill_with(&self.filled.sql, empty).sql
+    }
+
     /// Fills in the table `:incidents` if the query uses it. Returns the query and the incidents in the table.
     ///
     /// # Errors

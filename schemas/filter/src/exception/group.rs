@@ -48,6 +48,9 @@ pub struct Group {
     /// The ID under the first rules, if the refined rules give a different one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_id: Option<String>,
+    /// True if the exception was reported without a stack trace, so that only its type and message count.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_stack: bool,
     /// The concatenated hashes of the parts that make up the ID, with the outermost call last.
     ///
     /// This lets a caller recognise one exception that was logged twice. A Python traceback has only the calls that the
@@ -76,6 +79,7 @@ impl Group {
             Group {
                 id: id_of(&parts),
                 former_id,
+                lacks_stack: thrown.stack.is_empty(),
                 name: thrown.name(),
                 kind: thrown.kind.to_owned(),
                 former_name: former::name(payload, fields.iter().copied()),
@@ -101,11 +105,13 @@ fn first_parts(thrown: &Thrown<'_>) -> Vec<String> {
 /// Returns the parts under the refined rules, for the kinds of exception where the first rules merge different bugs or
 /// split one. Returns `None` for all other exceptions.
 fn refined_parts(thrown: &Thrown<'_>) -> Option<Vec<String>> {
-    // A stack trace that could not be parsed has no functions, so the message has to tell bugs apart.
-    if thrown.chain.is_empty() && !thrown.stack.is_empty() {
-        let message = thrown.message.lines().next().unwrap_or_default();
+    // A stack trace that is missing or could not be parsed has no functions, so the message has to tell bugs apart.
+    if thrown.chain.is_empty() {
+        let lacks_stack = thrown.stack.is_empty();
+        let message = if lacks_stack { thrown.message.trim() } else { thrown.message };
+        let message = message.lines().next().unwrap_or_default();
         let text = masked(&Raised { kind: thrown.kind, message, frames: Vec::new() });
-        return Some(vec![short_kind(thrown.kind).to_owned(), text]);
+        return (!lacks_stack || !text.is_empty()).then(|| vec![short_kind(thrown.kind).to_owned(), text]);
     }
     // These types collect the failures of concurrent tasks as their causes. Tasks fail in any order, so the causes are
     // sorted to give the same ID each time.

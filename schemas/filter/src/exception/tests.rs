@@ -151,6 +151,14 @@ fn without_telling_frames_the_text_decides() {
 }
 
 #[test]
+fn without_a_stack_trace_the_pattern_of_the_message_decides() {
+    let of = |message| Group::from_message("", &[("error.type", "errorString"), ("error.message", message)]).unwrap();
+    assert_eq!(of("order 12 of 'ann' failed").id, of("order 345 of 'bob' failed").id);
+    assert_ne!(of("context canceled").id, of("ledger is out of balance").id);
+    assert_eq!([of("context canceled").former_id, of("").former_id], [Some(of("").id), None]);
+}
+
+#[test]
 fn the_order_in_which_tasks_fail_does_not_count() {
     let id = |kinds: [&str; 2]| {
         let members =

@@ -17,7 +17,7 @@
 use super::cache::{Cache, copy, times_in};
 use super::operations::COUNTED_MAX;
 use super::survey::{Survey, covers, hour_of, merged};
-use super::warehouse::{Error, NewException, Reply, Rows, SqlForTime, Warehouse, normalised, union};
+use super::warehouse::{Error, NewException, Reply, Rows, SqlForTime, Trouble, Warehouse, normalised, union};
 use crate::judge::figures::Micros;
 use arrow::array::RecordBatch;
 use futures::lock::Mutex;
@@ -253,7 +253,7 @@ impl Warehouse for ReadAhead<'_> {
         self.warehouse.may_see(service)
     }
 
-    fn new_exception(&self, service: String, time: Range<Micros>, start: Micros) -> Reply<'_, Option<NewException>> {
-        self.warehouse.new_exception(service, time, start)
+    fn new_exception(&self, trouble: Trouble, time: Range<Micros>, start: Micros) -> Reply<'_, Option<NewException>> {
+        self.warehouse.new_exception(trouble, time, start)
     }
 }

@@ -7,13 +7,13 @@
 //! not include.
 use super::kept::Kept;
 use super::traces;
-use super::warehouse::{Error, NewException, Warehouse, condition, select, some_traces, within};
+use super::warehouse::{Error, NewException, Trouble, TroubledRows, Warehouse, condition, select, some_traces, within};
 use crate::judge::figures::Micros;
 use crate::judge::findings::{Finding, Measure, NEARLY_ALL};
 use crate::judge::rules::Symptom;
 use crate::judge::system::{Peer, Source, System};
 use crate::judge::tally::Bad;
-use crate::requests::{ACCESS_MS, ACCESSES, FAILED_ACCESSES, REQUESTS};
+use crate::requests::{ACCESS_MS, ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
 use crate::version::{ENVIRONMENT_OF_SPAN, environment_of};
 use futures::try_join;
 use metlog_filter::{Operator, term};
@@ -79,13 +79,36 @@ pub(crate) async fn read(
     };
     let exception = async {
         if has_errors && time.start > finding.read_from {
-            warehouse.new_exception(finding.service.clone(), time, finding.read_from).await
+            warehouse.new_exception(trouble(system, finding)?, time, finding.read_from).await
         } else {
             Ok(None)
         }
     };
     let (attributes, exception) = try_join!(attributes(warehouse, system, finding), exception)?;
     Ok(Evidence { error: None, attribute: outstanding(&attributes).cloned(), exception })
+}
+
+/// Returns a finding's own rows: its failed requests, or the errors that it has counted.
+fn trouble(system: &System, finding: &Finding) -> Result<Trouble, Error> {
+    let there = |environment: &str| match finding.named_environment() {
+        Some(name) => format!("{environment} = {}", string(name)),
+        None => "true".to_owned(),
+    };
+    let messages = |filter: &str| {
+        let there = there(&environment_of(Table::Messages));
+        condition(Table::Messages, filter).map(|rows| TroubledRows::Messages(format!("({rows}) and {there}")))
+    };
+
+    let rows = if finding.measure == Measure::Messages {
+        messages(ERRORS)?
+    } else if system.services.get(&finding.service).is_some_and(|sent| sent.source == Source::AccessLog) {
+        messages(FAILED_ACCESSES)?
+    } else {
+        let service = term("service", Operator::Equal, &finding.service);
+        let failed = condition(Table::Spans, &format!("{service} status=error {REQUESTS}"))?;
+        TroubledRows::TracesOf(format!("({failed}) and {}", there(ENVIRONMENT_OF_SPAN)))
+    };
+    Ok(Trouble { service: finding.service.clone(), rows })
 }
 
 /// Returns the version of the cached evidence, which is read again whenever this number changes.

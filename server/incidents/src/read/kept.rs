@@ -7,7 +7,7 @@
 //! third         1 2 3 4 5       5
 //! ```
 use super::cache::{Cache, copy, times_in};
-use super::warehouse::{Error, NewException, Reply, Rows, SqlForTime, Warehouse, normalised, rows};
+use super::warehouse::{Error, NewException, Reply, Rows, SqlForTime, Trouble, Warehouse, normalised, rows};
 use crate::judge::figures::Micros;
 use arrow::array::{ArrayRef, RecordBatch, StringArray};
 use metlog_model::table::Table;
@@ -185,10 +185,10 @@ impl Warehouse for Kept<'_> {
         self.warehouse.may_see(service)
     }
 
-    fn new_exception(&self, service: String, time: Range<Micros>, start: Micros) -> Reply<'_, Option<NewException>> {
+    fn new_exception(&self, trouble: Trouble, time: Range<Micros>, start: Micros) -> Reply<'_, Option<NewException>> {
         Box::pin(async move {
-            let query = format!("the new exception of {service:?} in {time:?} since {start}");
-            let run = async { as_rows(self.warehouse.new_exception(service, time, start).await?) };
+            let query = format!("the new exception of {trouble:?} in {time:?} since {start}");
+            let run = async { as_rows(self.warehouse.new_exception(trouble, time, start).await?) };
             let batches = self.whole(&query, Box::pin(run)).await?;
             Ok(rows(&batches, |row| Ok(NewException { id: row.text("id")?, name: row.text("name")? }))?.pop())
         })
@@ -267,7 +267,7 @@ mod tests {
             true
         }
 
-        fn new_exception(&self, _: String, _: Range<Micros>, _: Micros) -> Reply<'_, Option<NewException>> {
+        fn new_exception(&self, _: Trouble, _: Range<Micros>, _: Micros) -> Reply<'_, Option<NewException>> {
             let first = *self.first.lock();
             Box::pin(
                 async move { Ok((first > 0).then(|| NewException { id: first.to_string(), name: "E".to_owned() })) },
@@ -300,7 +300,9 @@ mod tests {
         let windows = Windows::default();
         let id = |digest| {
             let kept = Kept::new(&windows, digest);
-            let found = kept.new_exception("shop".to_owned(), 5..9, 0).now_or_never().unwrap().unwrap();
+            let trouble =
+                Trouble { service: "shop".to_owned(), rows: crate::TroubledRows::Messages("true".to_owned()) };
+            let found = kept.new_exception(trouble, 5..9, 0).now_or_never().unwrap().unwrap();
             found.map(|exception| exception.id)
         };
         assert_eq!(id(1), None);

@@ -20,6 +20,24 @@ pub struct NewException {
     pub name: String,
 }
 
+/// The rows in which a service's fault shows. Only their exceptions can explain it.
+#[derive(Debug, Clone)]
+pub struct Trouble {
+    /// The service's name.
+    pub service: String,
+    /// Which of its rows.
+    pub rows: TroubledRows,
+}
+
+/// Selects the rows of a [`Trouble`].
+#[derive(Debug, Clone)]
+pub enum TroubledRows {
+    /// The messages and spans in the traces of the spans that meet this SQL condition.
+    TracesOf(String),
+    /// The messages that meet this SQL condition.
+    Messages(String),
+}
+
 /// What a [`Warehouse`] will answer.
 pub type Reply<'r, T> = BoxFuture<'r, Result<T, Error>>;
 /// The whole result of a query.
@@ -73,9 +91,9 @@ pub trait Warehouse: Sync {
     /// True if the reader may know of this service.
     fn may_see(&self, service: &str) -> bool;
 
-    /// Returns a service's most frequent new exception in `time`. Earlier occurrences are looked for from `start` on
-    /// first, and only then in all that is stored.
-    fn new_exception(&self, service: String, time: Range<Micros>, start: Micros) -> Reply<'_, Option<NewException>>;
+    /// Returns the most frequent new exception of a trouble's rows in `time`. Earlier occurrences are looked for from
+    /// `start` on first, and only then in all that is stored.
+    fn new_exception(&self, trouble: Trouble, time: Range<Micros>, start: Micros) -> Reply<'_, Option<NewException>>;
 }
 
 /// A row of a result. Asking for a missing column, or for a column with the wrong type, is an error.

@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | 5 | 10 | 5, from the messages |
 //! | 1 | 10 | 10, from the spans |
+use super::environments::{Environments, Times};
 use super::marks::Mark;
 use super::rows::{self, IS_ERROR, Source};
 use crate::range::{Micros, Range, timestamp, within};
@@ -17,6 +18,7 @@ use arrow::datatypes::TimestampMicrosecondType;
 use futures::future::BoxFuture;
 use metlog_engine::{Error, ErrorKind};
 use metlog_incidents::{Row, read_rows};
+use metlog_model::sql::string;
 use metlog_read::exception::Group;
 use metlog_runtime::boxed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,18 +65,21 @@ pub struct Exception {
     pub version: String,
     /// The time of the last occurrence in the time range.
     pub last: Micros,
-    /// When metlog first received an occurrence, among those that were read. This is later than `first` if rows were
-    /// delayed.
-    pub(super) first_arrival: Micros,
-    /// When metlog last received an occurrence that lies in the time range.
-    pub(super) last_arrival: Micros,
+    /// The only environment whose occurrences were counted, or `None` for all.
+    pub environment: Option<String>,
+    /// The occurrences that were read, including those before the time range.
+    pub(super) environments: Environments,
+    /// True if the exception was reported without a stack trace.
+    pub(super) lacks_stack: bool,
+    /// The IDs that some occurrences would have if they had been reported without a stack trace.
+    ids_without_stack: BTreeSet<String>,
     /// The latest decision of a user to resolve or ignore the exception, if there is one.
     pub mark: Option<Mark>,
     /// Hashes of [`Group::PART_DIGITS`] digits each, joined without separators: one for the exception's type, one for
     /// each cause, and one for each stack frame from the innermost to the outermost.
     ///
-    /// A report that lacks the outer frames, or the whole stack trace, thus has a prefix of the full report's `parts`.
-    /// With one letter for each hash, `T` and `Ta` may both be the same exception as `Tab`.
+    /// A report that lacks the outer frames, or has only a type, thus has a prefix of the full report's `parts`. With
+    /// one letter for each hash, `T` and `Ta` may both be the same exception as `Tab`.
     parts: String,
 }
 
@@ -84,9 +89,30 @@ impl Exception {
         if self.is_logged { Source::Messages } else { Source::Spans }
     }
 
-    /// Moves the first occurrence and the first arrival back to those of `other`, where these are earlier.
+    /// Returns the names of the environments in which the exception has occurred at or after `start`.
+    pub fn environments_since(&self, start: Micros) -> impl Iterator<Item = &str> {
+        let named = self.environments.0.iter().filter(move |(name, times)| !name.is_empty() && times.last >= start);
+        named.map(|(name, _)| name.as_str())
+    }
+
+    /// Returns the query for the occurrences that one source reports in a period.
+    pub fn occurrences(&self, source: Source, period: &std::ops::Range<Micros>) -> String {
+        let rows = rows::occurrences(source, &self.service, &self.id, period);
+        match &self.environment {
+            Some(name) => format!("{rows} and environment = {}", string(name)),
+            None => rows,
+        }
+    }
+
+    /// Returns true if `other` is this exception, or may be the same one with less of its stack trace.
+    pub(super) fn covers(&self, other: &Exception) -> bool {
+        let has_same_text = other.lacks_stack && !self.ids_without_stack.is_disjoint(&other.ids_without_stack);
+        self.parts.starts_with(&other.parts) || has_same_text || (!other.lacks_stack && self.name == other.name)
+    }
+
+    /// Moves the first occurrence back to that of `other` if that is earlier, and adds the environments of `other`.
     fn occurred_earlier(&mut self, other: &Exception) {
-        self.first_arrival = self.first_arrival.min(other.first_arrival);
+        self.environments.add(&other.environments);
         if other.first < self.first {
             self.first = other.first;
             self.version.clone_from(&other.version);
@@ -109,8 +135,9 @@ impl Exception {
     fn add(&mut self, other: Exception) {
         self.occurred_earlier(&other);
         self.count += other.count;
-        self.last_arrival = self.last_arrival.max(other.last_arrival);
+        self.lacks_stack |= other.lacks_stack;
         self.add_names(&other);
+        self.ids_without_stack.extend(other.ids_without_stack);
         for (at, count) in other.trend {
             *self.trend.entry(at).or_default() += count;
         }
@@ -129,6 +156,12 @@ struct Counted {
     is_error: bool,
 }
 
+impl Counted {
+    fn is_in(&self, environment: &str) -> bool {
+        self.exception.environments.0.contains_key(environment)
+    }
+}
+
 /// The exceptions from either messages or spans, by their service and [`Group::parts`].
 #[derive(Default)]
 struct Groups(BTreeMap<(String, String), Exception>);
@@ -140,7 +173,7 @@ impl Groups {
         // Sort for a stable result. Among rows with the same time the first one wins, and an alert's labels must not
         // depend on the order in which the engine returns rows.
         let mut rows = Vec::from_iter(rows);
-        rows.sort_by(|one, two| one.exception.name.cmp(&two.exception.name));
+        rows.sort_by_cached_key(|row| (row.exception.name.clone(), row.exception.version.clone()));
         for Counted { exception, .. } in rows {
             let Groups(groups) = &mut both[usize::from(!exception.is_logged)];
             match groups.get_mut(&key(&exception)) {
@@ -163,8 +196,10 @@ impl Groups {
 
     /// Returns the version at the first occurrence of the same group, or else of the same type without a stack trace.
     fn version_of(&self, exception: &Exception) -> String {
-        let only_type = exception.parts.chars().take(Group::PART_DIGITS).collect();
-        let found = self.same(exception).or_else(|| self.0.get(&(exception.service.clone(), only_type)));
+        let parts = exception.parts.chars().take(Group::PART_DIGITS).collect();
+        let only_type = Exception { service: exception.service.clone(), parts, ..Exception::default() };
+        let without_stack = || self.extending(&only_type).filter(|it| it.lacks_stack).min_by_key(|it| it.first);
+        let found = self.same(exception).or_else(without_stack);
         found.map(|found| found.version.clone()).unwrap_or_default()
     }
 }
@@ -173,15 +208,19 @@ fn key(exception: &Exception) -> (String, String) {
     (exception.service.clone(), exception.parts.clone())
 }
 
-/// Reads the exceptions in a range, with the most frequent first. `bucket` is the SQL that rounds a row's time down to
-/// a step of the chart, and is needed to fill in [`Exception::trend`].
+/// Reads the exceptions in a range, of one `environment` or of all, with the most frequent first. `bucket` is the SQL
+/// that rounds a row's time down to a step of the chart, and is needed to fill in [`Exception::trend`].
 ///
 /// # Errors
 /// Any error that `run` returns.
 #[boxed]
-pub async fn find<'r>(run: Run<'r>, range: &'r Range, bucket: Option<&str>) -> Result<Vec<Exception>, Error> {
-    let text = format!("arg_max(left(exception_message(payload, fields), {TEXT_CHARS_MAX}), timestamp)");
-    let counting = |source, condition: &str| sql(source, condition, bucket, &text);
+pub async fn find<'r>(
+    run: Run<'r>,
+    range: &'r Range,
+    environment: Option<&'r str>,
+    bucket: Option<&str>,
+) -> Result<Vec<Exception>, Error> {
+    let counting = |source, condition: &str| sql(source, condition, bucket, &last_text());
     let time = range.condition("timestamp");
     let both = [Source::Messages, Source::Spans].map(|source| counting(source, &time));
     let found = read(&run(both.join(" union all ")).await?)?;
@@ -195,7 +234,25 @@ pub async fn find<'r>(run: Run<'r>, range: &'r Range, bucket: Option<&str>) -> R
         let condition = format!("{} and not {IS_ERROR} and {}", within(&period), rows::failed_request(&period));
         failures.extend(read(&run(counting(Source::Messages, &condition)).await?)?);
     }
-    Ok(joined(Groups::by_source(failures)))
+
+    // The queries are the same for every environment, so that they share their cached results.
+    failures.retain(|row| environment.is_none_or(|name| row.is_in(name)));
+    let in_scope = |exception| Exception { environment: environment.map(str::to_owned), ..exception };
+    Ok(joined(Groups::by_source(failures)).into_iter().map(in_scope).collect())
+}
+
+/// Reads the exceptions of the rows that meet an SQL `condition`, with the most frequent first.
+pub(super) async fn find_where(
+    run: Run<'_>,
+    condition: &(dyn Fn(Source) -> String + Sync),
+) -> Result<Vec<Exception>, Error> {
+    let both = [Source::Messages, Source::Spans].map(|source| sql(source, &condition(source), None, &last_text()));
+    Ok(joined(Groups::by_source(read(&run(both.join(" union all ")).await?)?)))
+}
+
+/// Returns the aggregate for the text of the last occurrence.
+fn last_text() -> String {
+    format!("arg_max(left(exception_message(payload, fields), {TEXT_CHARS_MAX}), timestamp)")
 }
 
 /// Looks for late rows: those with a timestamp in `period` that arrived only after the period. Returns their earliest
@@ -216,6 +273,12 @@ fn joined([logged, traced]: [Groups; 2]) -> Vec<Exception> {
         let version = if message.version.is_empty() { traced.version_of(message) } else { message.version.clone() };
         all.insert(key(message), Exception { version, ..message.clone() });
     }
+    let mut by_text: BTreeMap<_, Vec<&Exception>> = BTreeMap::new();
+    for report in logged.0.values().chain(traced.0.values()).filter(|it| !it.lacks_stack) {
+        for id in &report.ids_without_stack {
+            by_text.entry((&report.service, id)).or_default().push(report);
+        }
+    }
     for span in traced.0.values() {
         // Collect in `fuller` the groups that may report the same exception as this span, mostly with more detail.
         // Usually their `parts` begin with the span's.
@@ -227,7 +290,11 @@ fn joined([logged, traced]: [Groups; 2]) -> Vec<Exception> {
         let calls = span.parts.get(Group::PART_DIGITS..).unwrap_or_default();
         let namesakes = by_name.get(&(&span.service, &span.name)).into_iter().flatten().copied();
         let with_causes = namesakes.filter(|it| it.parts.ends_with(calls) && !it.parts.starts_with(&span.parts));
-        let fuller = logged.extending(span).chain(traced.extending(span).skip(1)).chain(with_causes);
+        // A span without a stack trace has only its type and text in common with a report that has one.
+        let text = span.ids_without_stack.first().filter(|_| span.lacks_stack);
+        let alike = text.and_then(|id| by_text.get(&(&span.service, id))).into_iter().flatten().copied();
+        let with_stack = alike.filter(|it| !it.parts.starts_with(&span.parts));
+        let fuller = logged.extending(span).chain(traced.extending(span).skip(1)).chain(with_causes).chain(with_stack);
         // List the span's own count only if those other reports are too few to explain it.
         if span.count > SPANS_PER_MESSAGE_MAX * fuller.map(|other| other.count).sum::<i64>() {
             let mut counted = span.clone();
@@ -244,7 +311,7 @@ fn joined([logged, traced]: [Groups; 2]) -> Vec<Exception> {
 }
 
 /// Reads an earlier period, and moves each exception's first occurrence back if the exception occurred then. Unlike in
-/// [`find`], any warning counts, even if its request succeeded.
+/// [`find`], any warning counts, even if its request succeeded, and so does a row that names no environment.
 ///
 /// # Errors
 /// Any error that `run` returns.
@@ -260,6 +327,8 @@ pub async fn add_history<'r>(
 /// Like [`add_history`], for all that is stored from `before` some time. Only the services with an exception that
 /// `is_wanted` are read. Each has a query of its own, whose cached results thus stay valid whichever others are wanted.
 ///
+/// Returns true if any exception turns out to be older. A mark in an older form may then apply to it.
+///
 /// # Errors
 /// Any error that `run` returns.
 #[boxed]
@@ -268,13 +337,14 @@ pub async fn add_oldest<'r>(
     all: &'r mut [Exception],
     before: Micros,
     is_wanted: &'r (dyn Fn(&Exception) -> bool + Sync),
-) -> Result<(), Error> {
+) -> Result<bool, Error> {
+    let firsts = Vec::from_iter(all.iter().map(|exception| exception.first));
     let services = BTreeSet::from_iter(all.iter().filter(|it| is_wanted(it)).map(|it| it.service.clone()));
     for service in services {
         let time = format!("timestamp < {}", timestamp(before));
         add_earlier(run, all, &|source| format!("{time} and {}", rows::of_service(source, &service))).await?;
     }
-    Ok(())
+    Ok(all.iter().map(|exception| exception.first).ne(firsts))
 }
 
 /// Adds the occurrences that meet an SQL `condition` to the exceptions' history.
@@ -283,11 +353,11 @@ async fn add_earlier(
     all: &mut [Exception],
     condition: &(dyn Fn(Source) -> String + Sync),
 ) -> Result<(), Error> {
-    if all.is_empty() {
-        return Ok(());
-    }
+    let Some(environment) = all.first().map(|exception| exception.environment.clone()) else { return Ok(()) };
     let both = [Source::Messages, Source::Spans].map(|source| sql(source, &condition(source), None, "''"));
-    let [logged, traced] = Groups::by_source(read(&run(both.join(" union all ")).await?)?);
+    let mut rows = read(&run(both.join(" union all ")).await?)?;
+    rows.retain(|row| environment.as_ref().is_none_or(|name| row.is_in(name) || row.is_in("")));
+    let [logged, traced] = Groups::by_source(rows);
     for exception in all {
         let known = exception.clone();
         let of_spans = traced.same(&known);
@@ -307,15 +377,15 @@ async fn add_earlier(
     Ok(())
 }
 
-/// Returns a query with a row for each group and name, and for each `bucket` if there is one. `text` is the aggregate
+/// Returns a query with a row for each group, name and environment, and for each `bucket` if there is one. `text` is the aggregate
 /// for the exception's text. Rows without an exception form a group with an empty name, which `read` skips. Filtering
 /// them out in SQL would parse every stack trace a second time.
 fn sql(source: Source, condition: &str, bucket: Option<&str>, text: &str) -> String {
     let at = bucket.unwrap_or("min(timestamp)");
-    let keys = if bucket.is_some() { "1, 2, 3, 4" } else { "1, 2, 3" };
+    let keys = if bucket.is_some() { "1, 2, 3, 4, 5" } else { "1, 2, 3, 4" };
     format!(
-        "select service, exception_group(payload, fields) as exception, cast(is_error as int) as failed, {at} as at, \
-         {} as is_logged, count(*) as n, min(timestamp) as earliest, max(timestamp) as latest, {} as named, \
+        "select service, environment, exception_group(payload, fields) as exception, cast(is_error as int) as failed, \
+         {at} as at, {} as is_logged, count(*) as n, min(timestamp) as earliest, max(timestamp) as latest, {} as named, \
          min(received_at) as first_arrival, max(received_at) as last_arrival, \
          {text} as said from ({}) group by {keys}",
         u8::from(source == Source::Messages),
@@ -340,6 +410,10 @@ fn read_row(row: &Row<'_>) -> Result<Option<Counted>, metlog_incidents::Error> {
     let count = row.number("n")? as i64;
     let first = row.time("earliest")?;
     let last = row.time("latest")?;
+    let times =
+        Times { first, last, first_arrival: row.time("first_arrival")?, last_arrival: row.time("last_arrival")? };
+    let text = row.text("said")?;
+    let without_stack = Group::from_message("", &[("exception.type", &group.kind), ("exception.message", &text)]);
     // Earlier releases named a span's exception by its type alone.
     let former_name = if is_logged { group.former_name } else { group.kind };
     let exception = Exception {
@@ -351,14 +425,16 @@ fn read_row(row: &Row<'_>) -> Result<Option<Counted>, metlog_incidents::Error> {
         first_name: group.name.clone(),
         name: group.name,
         is_logged,
-        text: row.text("said")?,
+        text,
         count,
         trend: [(row.time("at")?, count)].into(),
         first,
         version: row.text("named")?,
         last,
-        first_arrival: row.time("first_arrival")?,
-        last_arrival: row.time("last_arrival")?,
+        environment: None,
+        environments: Environments([(row.text("environment")?, times)].into()),
+        lacks_stack: group.lacks_stack,
+        ids_without_stack: without_stack.into_iter().map(|group| group.id).collect(),
         mark: None,
     };
     Ok(Some(Counted { exception, is_error: row.number("failed")? == 1.0 }))

@@ -10,6 +10,9 @@
 //!   later, since another bug may move to the same line of code.
 //! - Earlier releases grouped exceptions by other rules, and so gave them other IDs. A mark under such a *former ID* is
 //!   treated like a mark under a name.
+//!
+//! Errors without a stack trace had one ID for each type. A mark under that ID hid every later error of the type, so it
+//! is closed a little before it is first read: an error that has only just begun is new.
 use super::found::Exception;
 use crate::range::Micros;
 use crate::saved::{self, Kind, Library};
@@ -60,10 +63,13 @@ struct Saved {
     /// after this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     closed: Option<Micros>,
-    /// True if the decision was made under the current rules of grouping. The mark is then only for the exception that
-    /// has this ID now, and not for one that has it as a former ID.
+    /// True if the decision was made under the current rules for grouping stack traces. The mark is then not for an
+    /// exception that has a stack trace, and this ID as a former one.
     #[serde(default)]
     is_regrouped: bool,
+    /// Likewise for exceptions without a stack trace.
+    #[serde(default)]
+    is_by_message: bool,
 }
 
 /// Why marks were not read or set.
@@ -102,10 +108,10 @@ pub async fn add_marks(library: &Library, all: &mut [Exception]) -> Result<(), M
         it.names.iter().chain(it.former_ids.keys()).chain([&it.id]).map(|key| name_of(&it.service, key))
     });
     let items = library.current(Kind::Exception, Some(&BTreeSet::from_iter(names))).await?;
-    let files: BTreeMap<String, Result<Saved, String>> =
+    let mut files: BTreeMap<String, Result<Saved, String>> =
         items.into_iter().map(|item| (item.name.clone(), read(item))).collect();
     let mut outcome = Ok(());
-    let mut copies = Vec::new();
+    let mut copies = close_marks_of_types(all, &mut files);
     let newest = all.iter().map(|exception| exception.last).max();
     for exception in all {
         match latest_mark(exception, &files) {
@@ -122,6 +128,28 @@ pub async fn add_marks(library: &Library, all: &mut [Exception]) -> Result<(), M
     outcome
 }
 
+/// Closes the marks that stand for all errors of a type without a stack trace, and returns those to write again.
+fn close_marks_of_types(all: &[Exception], files: &mut BTreeMap<String, Result<Saved, String>>) -> Vec<Saved> {
+    let mut closed = Vec::new();
+    for exception in all.iter().filter(|exception| exception.lacks_stack) {
+        for id in exception.former_ids.keys() {
+            if let Some(Ok(saved)) = files.get_mut(&name_of(&exception.service, id))
+                && !saved.is_by_message
+                && saved.closed.is_none()
+            {
+                saved.closed = Some(saved.at.max(announced_until()));
+                closed.push(saved.clone());
+            }
+        }
+    }
+    closed
+}
+
+/// Returns the time up to which an alert is assumed to have reported the exceptions that began.
+fn announced_until() -> Micros {
+    chrono::Utc::now().timestamp_micros() - ANNOUNCED_WITHIN
+}
+
 /// Returns the mark that counts for an exception, among the marks under its ID, names and former IDs. `files` has the
 /// marks by file name.
 fn latest_mark<'f>(
@@ -136,11 +164,12 @@ fn latest_mark<'f>(
     //
     // But if B is very new, an alert may not have reported it yet. A's mark then still applies, so that B counts as a
     // regression and raises an alert.
-    let announced = chrono::Utc::now().timestamp_micros() - ANNOUNCED_WITHIN;
+    let announced = announced_until();
     let undecided = exception.former_ids.iter().filter(|(id, [first, _])| file(id).is_none() && *first < announced);
     let open_until = undecided.map(|(_, [_, last])| *last).max();
     let is_void = |saved: &Saved| {
-        saved.is_regrouped || (saved.decision == Some(Decision::Resolved) && open_until > Some(saved.at))
+        let is_of_other_group = if exception.lacks_stack { saved.is_by_message } else { saved.is_regrouped };
+        is_of_other_group || (saved.decision == Some(Decision::Resolved) && open_until > Some(saved.at))
     };
     let former = || exception.former_ids.keys().filter_map(file).filter(|file| !file.as_ref().is_ok_and(is_void));
     let found = || exception.names.iter().filter_map(file).chain(former()).chain(own);
@@ -162,7 +191,13 @@ fn plan_copies(mark: &Saved, id: &str, newest: Option<Micros>, copies: &mut Vec<
     if mark.exception == id {
         return;
     }
-    copies.push(Saved { exception: id.to_owned(), closed: None, is_regrouped: true, ..mark.clone() });
+    copies.push(Saved {
+        exception: id.to_owned(),
+        closed: None,
+        is_regrouped: true,
+        is_by_message: true,
+        ..mark.clone()
+    });
     let is_same_file = |copy: &Saved| copy.service == mark.service && copy.exception == mark.exception;
     if mark.closed.is_none() && !copies.iter().any(is_same_file) {
         copies.push(Saved { closed: newest, ..mark.clone() });
@@ -207,7 +242,15 @@ pub async fn set_mark(
     }
     let author = by.user().map(str::to_owned);
     let service = service.to_owned();
-    let mark =
-        Saved { decision, at: now, author, service, exception: exception.to_owned(), closed: None, is_regrouped: true };
+    let mark = Saved {
+        decision,
+        at: now,
+        author,
+        service,
+        exception: exception.to_owned(),
+        closed: None,
+        is_regrouped: true,
+        is_by_message: true,
+    };
     Ok(write(library, &mark, by).await?)
 }

@@ -1,22 +1,27 @@
 //! The exceptions of all services: how often and since when each exception occurs, and whether a user has resolved or
 //! ignored it. Such a decision needs the role of an editor.
 //!
-//! `rows` selects the messages and spans that report exceptions, `found` groups and counts these rows, and `marks`
-//! stores the decisions. The web UI and alerts both use this module, so they agree on what is new, and on what has
+//! `rows` selects the messages and spans that report exceptions, `found` groups and counts these rows, `environments`
+//! chooses those that decide the status, and `marks` stores the decisions.
+//!
+//! The web UI and alerts both use this module, so they agree on what is new, and on what has
 //! *regressed*, that is, occurred again after it was resolved.
+mod environments;
 mod found;
 mod marks;
 mod rows;
 
 pub use found::{Exception, MESSAGE_TEXT, Run, add_history, add_oldest, find};
 pub use marks::{Decision, Mark, MarkError, add_marks, may_decide, set_mark};
-pub use rows::{Source, TRACE_KEYS, occurrences};
+pub use rows::{Source, TRACE_KEYS, USER_KEYS};
 
-use crate::range::{Micros, Range};
+use crate::range::{Micros, Range, within};
 use crate::saved::Library;
 use metlog_engine::{Error, ErrorKind};
+use metlog_incidents::{Trouble, TroubledRows};
 use metlog_model::sql::string;
 use metlog_model::time::DAY;
+use metlog_runtime::boxed;
 
 /// The parameter that stands for a table of the new and regressed exceptions in the time range.
 pub const PARAMETER: &str = "new_exceptions";
@@ -69,9 +74,9 @@ impl Exception {
     pub fn status(&self, range: &Range) -> Status {
         match &self.mark {
             Some(Mark { decision: Decision::Ignored, .. }) => Status::Ignored,
-            Some(mark) if self.last > mark.at => Status::Regressed,
+            Some(mark) if self.environments.deciding().last > mark.at => Status::Regressed,
             Some(_) => Status::Resolved,
-            None if self.first >= range.start => Status::New,
+            None if self.environments.deciding().first >= range.start => Status::New,
             None => Status::Ongoing,
         }
     }
@@ -86,11 +91,12 @@ impl Exception {
     fn status_on_arrival(&self, range: &Range, backlogs_since: Option<Micros>) -> Status {
         let Some(since) = backlogs_since else { return self.status(range) };
         let is_in_range = |at: Micros| (range.start.max(since)..range.end).contains(&at);
+        let times = self.environments.deciding();
         match self.status(range) {
-            Status::Ongoing if is_in_range(self.first_arrival) && self.first >= range.start - BACKLOG_MAX => {
+            Status::Ongoing if is_in_range(times.first_arrival) && times.first >= range.start - BACKLOG_MAX => {
                 Status::New
             }
-            Status::Regressed if self.last < range.start && !is_in_range(self.last_arrival) => Status::Ongoing,
+            Status::Regressed if times.last < range.start && !is_in_range(times.last_arrival) => Status::Ongoing,
             status => status,
         }
     }
@@ -124,13 +130,67 @@ pub async fn news(
         Some(_) => found::backlog_start(run, range.start - BACKLOG_MAX..range.start).await?,
         None => range.start,
     };
-    let mut all = find(run, &Range { start, ..range.clone() }, None).await?;
+    let mut all = find(run, &Range { start, ..range.clone() }, None, None).await?;
     add_history(run, &mut all, history_start(range)..start).await?;
-    add_marks(library, &mut all).await.map_err(|error| Error::new(ErrorKind::Storage, error.to_string()))?;
+    let unreadable = |error: MarkError| Error::new(ErrorKind::Storage, error.to_string());
+    add_marks(library, &mut all).await.map_err(unreadable)?;
     let is_news = |exception: &Exception| exception.status_on_arrival(range, backlogs_since).is_news();
-    add_oldest(run, &mut all, history_start(range), &is_news).await?;
+    if add_oldest(run, &mut all, history_start(range), &is_news).await? {
+        add_marks(library, &mut all).await.map_err(unreadable)?;
+    }
     all.retain(is_news);
     Ok(all)
+}
+
+/// Reads a service's exceptions in a range with their history, but without marks, to tell which are new. Earlier
+/// occurrences are looked for from `start` on first, and only then in all that is stored.
+///
+/// # Errors
+/// Any error that `run` returns.
+#[boxed]
+pub async fn of_service<'r>(
+    run: Run<'r>,
+    service: &'r str,
+    environment: Option<&'r str>,
+    range: &'r Range,
+    start: Micros,
+) -> Result<Vec<Exception>, Error> {
+    let mut all = find(run, range, environment, None).await?;
+    all.retain(|exception| exception.service == service);
+    add_history(run, &mut all, start..range.start).await?;
+    add_oldest(run, &mut all, start, &|exception| exception.status(range) == Status::New).await?;
+    Ok(all)
+}
+
+/// Returns the new exception that is most frequent among the rows of an incident's `trouble`.
+pub(crate) async fn new_in(
+    run: Run<'_>,
+    trouble: &Trouble,
+    time: std::ops::Range<Micros>,
+    start: Micros,
+) -> Result<Option<Exception>, Error> {
+    let range = Range::from_instants(time.start, time.end);
+    let mut new = of_service(run, &trouble.service, None, &range, start).await?;
+    new.retain(|exception| exception.status(&range) == Status::New);
+    if new.is_empty() {
+        return Ok(None);
+    }
+
+    let condition = |source: Source| {
+        let own = match &trouble.rows {
+            TroubledRows::TracesOf(requests) => rows::in_traces_of(source, requests, &time),
+            TroubledRows::Messages(messages) if source == Source::Messages => messages.clone(),
+            TroubledRows::Messages(_) => "false".to_owned(),
+        };
+        format!("{} and {} and {own}", within(&time), rows::of_service(source, &trouble.service))
+    };
+    let own = found::find_where(run, &condition).await?;
+    // A span's exception may be listed under the ID of the message that reports it more fully.
+    let listed = |own: &Exception| {
+        let fuller = || new.iter().find(|it| !own.is_logged && it.is_logged && it.covers(own));
+        new.iter().find(|it| it.id == own.id).or_else(fuller).cloned()
+    };
+    Ok(own.iter().find_map(listed))
 }
 
 /// Returns the SQL that [`PARAMETER`] stands for. The text columns become the labels of alerts, so their values must
@@ -149,10 +209,14 @@ pub(crate) async fn table(
         let texts = [&*exception.service, &exception.first_name, status, &exception.version].map(string);
         format!(", ({}, {}, {})", texts.join(", "), exception.count, string(&exception.id))
     };
+    Ok(table_with(&news(run, library, range, backlogs_since).await?.iter().map(row).collect::<String>()))
+}
+
+/// Returns the SQL for [`PARAMETER`] with these rows, each of which begins with a comma.
+pub(crate) fn table_with(rows: &str) -> String {
     // A `values` list cannot be empty, so a dummy row is added and filtered out again.
-    Ok(format!(
-        "(select * from (values ('', '', '', '', 0, ''){}) \
-         as found (service, exception, status, version, occurrences, id) where occurrences > 0)",
-        news(run, library, range, backlogs_since).await?.iter().map(row).collect::<String>()
-    ))
+    format!(
+        "(select * from (values ('', '', '', '', 0, ''){rows}) \
+         as found (service, exception, status, version, occurrences, id) where occurrences > 0)"
+    )
 }

@@ -2,6 +2,7 @@
 use crate::range::{Micros, timestamp, within};
 use crate::version;
 use metlog_model::sql::string;
+use metlog_model::table::Table;
 use metlog_model::time::HOUR;
 use metlog_read::exception::may_have_one_sql;
 use metlog_read::service::OF_MESSAGE;
@@ -9,6 +10,8 @@ use std::ops::Range;
 
 /// The fields in which loggers put the ID of the current trace.
 pub const TRACE_KEYS: [&str; 5] = ["trace_id", "traceId", "traceid", "trace.id", "otel.trace_id"];
+/// The fields that identify a user, the likeliest first.
+pub const USER_KEYS: [&str; 8] = ["user", "user_id", "userid", "userId", "user.id", "enduser.id", "uid", "username"];
 /// The longest time between the start of a request and a warning that the request logs.
 const REQUEST_MAX: Micros = HOUR;
 /// The SQL condition for a message that reports a failure by itself. This includes warnings about uncaught exceptions,
@@ -25,14 +28,25 @@ pub enum Source {
     Spans,
 }
 
-/// Returns the SQL condition for a message in `period` whose trace has a failed request in the same service. A
-/// message's trace ID may have only 16 digits, and is padded to 32.
+/// Returns the SQL for a message's trace ID, which may have only 16 digits, padded to 32.
+fn trace_of_message() -> String {
+    format!("right(concat('0000000000000000', lower({})), 32)", version::first_of("fields", &TRACE_KEYS))
+}
+
+/// Returns the SQL condition for a row in `period` whose trace has a span that meets the condition `requests`.
+pub(super) fn in_traces_of(source: Source, requests: &str, period: &Range<Micros>) -> String {
+    let trace = if source == Source::Messages { trace_of_message() } else { "trace_id".to_owned() };
+    let time = within(&(period.start - REQUEST_MAX..period.end));
+    format!("{trace} in (select trace_id from spans where {time} and {requests})")
+}
+
+/// Returns the SQL condition for a message in `period` whose trace has a failed request in the same service.
 pub(super) fn failed_request(period: &Range<Micros>) -> String {
     format!(
-        "concat(right(concat('0000000000000000', lower({})), 32), {OF_MESSAGE}) in ( \
+        "concat({}, {OF_MESSAGE}) in ( \
            select concat(trace_id, service) from spans where {} \
            and status = 'error' and (kind in ('server', 'consumer') or parent_span_id = ''))",
-        version::first_of("fields", &TRACE_KEYS),
+        trace_of_message(),
         within(&(period.start - REQUEST_MAX..period.end + REQUEST_MAX))
     )
 }
@@ -43,23 +57,30 @@ pub(super) fn of_service(source: Source, service: &str) -> String {
 }
 
 /// Returns the query for the rows that may report an exception and meet `condition`. Both sources give the same
-/// columns: `timestamp`, `service`, `version`, `host`, `received_at`, `trace`, `is_error`, and the `payload` and
-/// `fields` that the SQL functions for exceptions take.
+/// columns: `timestamp`, `service`, `environment`, `version`, `host`, `received_at`, `trace`, `user_name`, `is_error`,
+/// and the `payload` and `fields` that the SQL functions for exceptions take.
 pub(super) fn select(source: Source, condition: &str) -> String {
+    let user =
+        |map: &str| format!("coalesce({})", USER_KEYS.map(|key| format!("nullif({map}['{key}'], '')")).join(", "));
     match source {
         Source::Messages => format!(
-            "select timestamp, received_at, {OF_MESSAGE} as service, {} as version, hostname as host, {} as trace, \
-             {IS_ERROR} as is_error, payload, fields from messages \
+            "select timestamp, received_at, {OF_MESSAGE} as service, {} as environment, {} as version, \
+             hostname as host, {} as trace, {} as user_name, {IS_ERROR} as is_error, payload, fields from messages \
              where severity <= 4 and {} and {condition}",
+            version::environment_of(Table::Messages),
             version::of_message(),
             version::first_of("fields", &TRACE_KEYS),
+            user("fields"),
             may_have_one_sql()
         ),
         Source::Spans => format!(
-            "select timestamp, received_at, service, {} as version, coalesce(resource_attributes['host.name'], '') as host, \
-             trace_id as trace, true as is_error, '' as payload, exception_fields(events) as fields \
+            "select timestamp, received_at, service, {} as environment, {} as version, \
+             coalesce(resource_attributes['host.name'], '') as host, trace_id as trace, {} as user_name, \
+             true as is_error, '' as payload, exception_fields(events) as fields \
              from spans where status = 'error' and {condition} and cardinality(events) > 0",
-            version::OF_SPAN
+            version::ENVIRONMENT_OF_SPAN,
+            version::OF_SPAN,
+            user("attributes")
         ),
     }
 }
@@ -91,7 +112,7 @@ fn has_id(id: &str) -> String {
 }
 
 /// Returns the query for the occurrences of one exception, with the columns of [`select`].
-pub fn occurrences(source: Source, service: &str, id: &str, period: &Range<Micros>) -> String {
+pub(super) fn occurrences(source: Source, service: &str, id: &str, period: &Range<Micros>) -> String {
     let time = within(period);
     let rows = match source {
         Source::Spans => select(source, &time),

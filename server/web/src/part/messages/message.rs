@@ -11,7 +11,7 @@ use metlog_model::wire::Severity;
 use metlog_read::filter::Filter;
 use metlog_read::{exception, pattern, service};
 use metlog_reports::chart::Field;
-pub(crate) use metlog_reports::exceptions::TRACE_KEYS;
+pub(crate) use metlog_reports::exceptions::{TRACE_KEYS, USER_KEYS};
 use metlog_reports::telling;
 use sha2::{Digest, Sha256};
 
@@ -30,9 +30,6 @@ const ITEMS_MAX: usize = 50;
 
 /// The fields in which loggers put the ID of the current span.
 pub(crate) const SPAN_KEYS: [&str; 5] = ["span_id", "spanId", "spanid", "span.id", "otel.span_id"];
-/// The fields that identify a user, the likeliest first.
-pub(crate) const USER_KEYS: [&str; 8] =
-    ["user", "user_id", "userid", "userId", "user.id", "enduser.id", "uid", "username"];
 
 /// The field for an exception's type in three conventions: OpenTelemetry, pino (a logger for Node.js), and the Elastic
 /// Common Schema.

@@ -26,6 +26,8 @@ use metlog_reports::range::Range;
 use metlog_reports::saved::Library;
 
 pub(super) const PATH: &str = "/exceptions";
+/// The URL parameter that narrows the list, or the page of an exception, to one environment.
+const ENVIRONMENT: &str = "environment";
 /// About how many intervals of time an exception's trend has.
 const BUCKETS: i64 = 30;
 /// The most exceptions that the page lists.
@@ -63,13 +65,16 @@ impl Inbox {
         let range = request.range.clone();
         let run = request.runner();
         let bucket = request.calendar().bucket_sql(range.bucket_seconds(BUCKETS), "timestamp");
-        let mut all = exceptions::find(&run, &range, Some(&bucket)).await?;
+        let mut all = exceptions::find(&run, &range, request.get(ENVIRONMENT), Some(&bucket)).await?;
         all.retain(|exception| service.is_none_or(|service| exception.service == service));
         let start = exceptions::history_start(&range);
         let recent = exceptions::add_history(&run, &mut all, start..range.start).await;
-        let marks = exceptions::add_marks(library, &mut all).await;
+        let mut marks = exceptions::add_marks(library, &mut all).await;
         let is_wanted = |it: &Exception| request.path == PAGE || it.status(&range).is_news();
         let history = recent.and(exceptions::add_oldest(&run, &mut all, start, &is_wanted).await);
+        if matches!(history, Ok(true)) {
+            marks = exceptions::add_marks(library, &mut all).await;
+        }
         let warnings = html! {
             @if let Err(error) = &history { p.banner.warn {
                 "Earlier occurrences cannot be read, so none is shown as new: " (visible(&error.message))
@@ -101,10 +106,12 @@ async fn show(library: Library, request: RequestContext) -> Page {
             button.primary type="submit" { "Search" }
         }
         div.chips {
-            @if let Some(service) = request.get("service") { span.chip {
-                code { "service=" (visible(service)) }
-                a href=(request.here_with(&[("service", "")])) title="All services" { "×" span.sr { " All services" } }
-            } }
+            @for (key, all) in [("service", "All services"), (ENVIRONMENT, "All environments")] {
+                @if let Some(name) = request.get(key) { span.chip {
+                    code { (key) "=" (visible(name)) }
+                    a href=(request.here_with(&[(key, "")])) title=(all) { "×" span.sr { " " (all) } }
+                } }
+            }
             @if request.rights.can_edit() {
                 a.button.save href=(alert_link(&request)) { "Alert on new and regressed ones" }
             }
@@ -165,7 +172,10 @@ async fn list(request: &RequestContext, library: &Library) -> Result<Html, ViewE
             (table.show(html! { @for exception in listed.iter().take(LISTED_MAX) { tr {
                 @let trend: Vec<f64> = starts.iter().filter(|at| **at <= request.now).map(|at| exception.trend.get(at).map_or(0.0, |count| *count as f64)).collect();
                 (name_cell(request, exception, status(exception)))
-                td.t { (service_link(request, exception)) }
+                td.t {
+                    (service_link(request, exception))
+                    @if exception.environment.is_none() { div.note { (environment_links(request, exception)) } }
+                }
                 td.n data-label="count" { (grouped(exception.count.unsigned_abs())) }
                 td.course { (spark::until_now(&starts, &trend, &format!("Occurrences per {}", span(bucket as f64)))) }
                 td.t data-label="first seen" { (ago(exception.first)) }
@@ -195,7 +205,15 @@ fn unknown_marks(request: &RequestContext, read: Result<(), MarkError>) -> Html 
 
 /// Returns the URL of an exception's page.
 pub(super) fn link(request: &RequestContext, exception: &Exception) -> String {
-    request.link(PAGE, &[("service", &exception.service), ("id", &exception.id)])
+    let environment = exception.environment.as_deref().unwrap_or_default();
+    request.link(PAGE, &[("service", &exception.service), ("id", &exception.id), (ENVIRONMENT, environment)])
+}
+
+/// Renders the environments that have the exception in the time range, each as a link that narrows the page to it.
+fn environment_links(request: &RequestContext, exception: &Exception) -> Html {
+    html! { @for (at, name) in exception.environments_since(request.range.start).enumerate() {
+        @if at > 0 { ", " } a href=(request.here_with(&[(ENVIRONMENT, name)])) { (visible(name)) }
+    } }
 }
 
 fn badge(status: Status) -> Html {
@@ -228,6 +246,7 @@ fn name_cell(request: &RequestContext, exception: &Exception, status: Status) ->
 
 fn service_link(request: &RequestContext, exception: &Exception) -> Html {
     let name = &exception.service;
+    let environment = exception.environment.as_deref().unwrap_or_default();
     let label = visible(if name.is_empty() { "(no name)" } else { name });
-    html! { a href=(request.link("/services", &[("service", name)])) { (label) } }
+    html! { a href=(request.link("/services", &[("service", name), (ENVIRONMENT, environment)])) { (label) } }
 }

@@ -18,10 +18,12 @@ const LISTED_MAX: usize = 8;
 pub(in crate::view) async fn card(request: RequestContext, library: Library) -> Result<Html, ViewError> {
     let [range, before] = with_lead_up(&request.range);
     let run = request.runner();
-    let mut all = exceptions::find(&run, &range, None).await?;
+    let mut all = exceptions::find(&run, &range, None, None).await?;
     exceptions::add_history(&run, &mut all, before.start..before.end).await?;
-    let marks = exceptions::add_marks(&library, &mut all).await;
-    exceptions::add_oldest(&run, &mut all, before.start, &|it| it.status(&range).is_news()).await?;
+    let mut marks = exceptions::add_marks(&library, &mut all).await;
+    if exceptions::add_oldest(&run, &mut all, before.start, &|it| it.status(&range).is_news()).await? {
+        marks = exceptions::add_marks(&library, &mut all).await;
+    }
     all.retain(|exception| exception.status(&range).is_news());
     Ok(html! {
         (unknown_marks(&request, marks))

@@ -1,7 +1,7 @@
 //! The page of one exception: the message, stack trace, causes and trend, and the versions, hosts and traces affected.
 mod read;
 
-use super::{Inbox, PATH, badge, decided, decisions, to_the_second};
+use super::{ENVIRONMENT, Inbox, PATH, badge, decided, decisions, to_the_second};
 use crate::cell::ago;
 use crate::part::bars::{Bar, bars};
 use crate::part::block;
@@ -12,6 +12,8 @@ use crate::text::{self, visible, visible_plain};
 use crate::view::page::Page;
 use arrow::array::{ArrayRef, AsArray};
 use maud::{Html, html};
+use metlog_incidents::version::in_environment;
+use metlog_model::table::Table;
 use metlog_read::exception::{self, Frame, Raised, Thrown};
 use metlog_read::filter::{Operator, term};
 use metlog_read::service::entries;
@@ -41,7 +43,8 @@ pub(super) async fn show(library: Library, mut request: RequestContext) -> Page 
         request.range = Range { from: iso(start), to: "now".to_owned(), start, end: request.now };
         found = look_up(&request, &library).await;
     }
-    let back = html! { a href=(request.link(PATH, &[])) { "All exceptions" } };
+    let list = request.link(PATH, &[(ENVIRONMENT, request.get(ENVIRONMENT).unwrap_or_default())]);
+    let back = html! { a href=(list) { "All exceptions" } };
     let Some((inbox, exception)) = found.as_ref().ok().and_then(|inbox| Some((inbox, inbox.all.first()?))) else {
         let mut page = request.page("Exception");
         page.now(match &found {
@@ -57,7 +60,7 @@ pub(super) async fn show(library: Library, mut request: RequestContext) -> Page 
     page.now(html! {
         @if is_absent { p.banner { "It did not occur in the chosen time range, so a longer one is shown." } }
         (inbox.warnings)
-        (summary(&request, exception, inbox.status(exception), users, back))
+        (summary(&request, exception, inbox.status(exception), &users, back))
         @for other in &inbox.all[1..] { p.note {
             "Another exception has had this name: "
             a href=(super::link(&request, other)) { (visible(&other.name)) " " (visible(&other.text)) }
@@ -81,22 +84,31 @@ async fn look_up(request: &RequestContext, library: &Library) -> Result<Inbox, V
     Ok(inbox)
 }
 
-fn summary(request: &RequestContext, exception: &Exception, status: Status, users: u64, back: Html) -> Html {
-    let search = format!(
-        "{} severity<=warning exception={}",
-        term("service", Operator::Equal, &exception.service),
-        exception.id
-    );
+fn summary(request: &RequestContext, exception: &Exception, status: Status, users: &[read::Share], back: Html) -> Html {
+    let service = term("service", Operator::Equal, &exception.service);
+    let there = exception.environment.as_ref().map(|name| format!(" {}", in_environment(Table::Messages, name)));
+    let search = format!("{service} severity<=warning exception={}{}", exception.id, there.unwrap_or_default());
     html! { section.card.exception #summary {
         @if !exception.text.is_empty() { p.said { (visible(&exception.text)) } }
         dl {
             div { dt { "status" } dd { (badge(status)) } }
             div { dt { "service" } dd { (super::service_link(request, exception)) } }
+            @if exception.environments_since(request.range.start).next().is_some() {
+                div { dt { "environment" } dd {
+                    (super::environment_links(request, exception))
+                    @if exception.environment.is_some() { " · " a href=(request.here_with(&[(ENVIRONMENT, "")])) { "all" } }
+                } }
+            }
             div {
                 dt { @if exception.is_logged { "messages" } @else { "failed spans" } }
                 dd { (grouped(exception.count.unsigned_abs())) }
             }
-            @if users > 0 { div { dt { "users" } dd { (grouped(users)) } } }
+            @if !users.is_empty() { div { dt { "users" } dd {
+                @for (at, read::Share { name, n }) in users.iter().enumerate() {
+                    @if at > 0 { ", " } (grouped(*n))
+                    @if exception.environment.is_none() && !name.is_empty() { " in " (visible(name)) }
+                }
+            } } }
             div { dt { "first seen" } dd {
                 (to_the_second(exception.first))
                 @if !exception.version.is_empty() { " in " (visible(&exception.version)) }
@@ -136,7 +148,7 @@ fn stack_trace(thrown: &Thrown<'_>) -> Html {
         };
     }
     if thrown.chain.is_empty() {
-        return html! { p.note { "It was reported without a stack trace." } (text::block(thrown.message)) };
+        return html! { p.note { "It was reported without a stack trace, so it is grouped by its type and text." } (text::block(thrown.message)) };
     }
     html! {
         @for (at, raised) in thrown.chain.iter().take(CAUSES_MAX + 1).enumerate() { div.raised {

@@ -167,6 +167,7 @@ fn left_out(service: &Service) -> Html {
 fn links(service: &Service) -> Html {
     let request = &service.request;
     let messages = service.rows(Table::Messages, "");
+    let environment = service.environment.as_deref().unwrap_or_default();
     let new_alert = request.link(NEW_ALERT, &[("query.filter", &service.rows(Table::Messages, "severity<=error"))]);
     html! {
         p.actions {
@@ -175,7 +176,7 @@ fn links(service: &Service) -> Html {
             a.button href=(request.link("/live", &[("filter", &messages)])) { "Live" }
             a.button href=(service.chart_link("")) { "Metrics" }
             a.button href=(request.link("/traces", &[("filter", &service.rows(Table::Spans, ""))])) { "Traces" }
-            a.button href=(request.link("/exceptions", &[("service", &service.name)])) { "Exceptions" }
+            a.button href=(request.link("/exceptions", &[("service", &service.name), ("environment", environment)])) { "Exceptions" }
             a.button href=(request.link("/reports", &[("service", &service.name)])) { "Reports" }
             @if request.rights.can_edit() { a.button href=(new_alert) { "New alert" } }
         }

@@ -1,12 +1,11 @@
 //! Reads the occurrences of one exception.
-use crate::part::messages::message::USER_KEYS;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use metlog_engine::trace::TraceId;
-use metlog_reports::exceptions::{self, Exception, Source};
+use metlog_reports::exceptions::{Exception, Source};
 use serde::Deserialize;
 
-/// A version or a host, with the number of occurrences there.
+/// A version, a host or an environment, with the number of occurrences or users there.
 #[derive(Deserialize)]
 pub(super) struct Share {
     pub(super) name: String,
@@ -20,21 +19,22 @@ struct Traced {
 }
 
 fn occurrences(request: &RequestContext, exception: &Exception, source: Source) -> String {
-    exceptions::occurrences(source, &exception.service, &exception.id, &(request.range.start..request.range.end))
+    exception.occurrences(source, &(request.range.start..request.range.end))
 }
 
-/// Counts the users that the exception's messages name.
-pub(super) async fn users(request: &RequestContext, exception: &Exception) -> Result<u64, ViewError> {
-    let user = USER_KEYS.map(|key| format!("nullif(fields['{key}'], '')")).join(", ");
-    let rows = occurrences(request, exception, Source::Messages);
-    let found = request.query(&format!("select count(distinct coalesce({user})) as n from ({rows})")).await?;
-    Ok(found.rows().map(|row| row["n"].count()).sum())
+/// Counts the users that the exception's messages and spans name, in each environment that has any.
+pub(super) async fn users(request: &RequestContext, exception: &Exception) -> Result<Vec<Share>, ViewError> {
+    let each = [Source::Messages, Source::Spans]
+        .map(|source| format!("select environment, user_name from ({})", occurrences(request, exception, source)));
+    let rows = each.join(" union all ");
+    let sql = format!("select environment as name, count(distinct user_name) as n from ({rows}) group by 1");
+    request.query(&format!("select * from ({sql}) where n > 0 order by name")).await?.parse()
 }
 
 /// Reads the payload and the fields of the exception's last occurrence.
 pub(super) async fn last(request: &RequestContext, exception: &Exception) -> Result<ResultSet, ViewError> {
     let last = exception.last..exception.last + 1;
-    let rows = exceptions::occurrences(exception.source(), &exception.service, &exception.id, &last);
+    let rows = exception.occurrences(exception.source(), &last);
     request.query(&format!("select payload, fields from ({rows}) limit 1")).await
 }
 
