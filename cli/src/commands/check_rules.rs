@@ -1,4 +1,4 @@
-//! The part of `metlog check` that checks the reports and rules in the folder `web.reports`.
+//! The part of `metlog check` that checks the reports, rules and CSV files in the folder `web.reports`.
 use crate::config::Config;
 use crate::failure::Failure;
 use arrow::datatypes::SchemaRef;
@@ -10,11 +10,14 @@ use metlog_read::escape;
 use metlog_reports::calendar::Calendar;
 use metlog_reports::incidents;
 use metlog_reports::range::Range;
-use metlog_reports::report::{Problem, Report, ReportFile, files_in, is_other_yaml, is_rule_file, name_of};
+use metlog_reports::report::{CsvFile, Problem, Report, ReportFile, files_in, is_other_yaml, is_rule_file, name_of};
+use metlog_reports::saved::Library;
 use metlog_reports::statement::Prepared;
+use metlog_reports::tables::ReportTables;
 use regex::regex;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use tokio::runtime::Runtime;
 
 /// Returns lines with the numbers of rules.
@@ -43,7 +46,7 @@ pub(crate) fn run(config: &Config) -> Result<String, Failure> {
     let mut summary = String::new();
     if let Some(folder) = folder {
         warn_of_ignored(folder);
-        let planner = Planner::new()?;
+        let planner = Planner::new(folder)?;
         for rule in &rules.valid {
             refuse(&rule.name, planner.check_rule(rule));
             refuse(&rule.name, check_receivers(&rule.receivers, &receivers).map_err(|error| error.to_string()));
@@ -57,6 +60,9 @@ pub(crate) fn run(config: &Config) -> Result<String, Failure> {
         }
         for path in files_in(folder).unwrap_or_default().iter().filter(|path| !is_rule_file(path)) {
             refuse(&name_of(path), read_report(path).and_then(|report| planner.check_report(&report)));
+        }
+        for file in CsvFile::all_in(folder) {
+            refuse(&file.path.file_name().unwrap_or_default().to_string_lossy(), check_csv(&file));
         }
 
         summary = format!("  alert rules      {}\n", rules.valid.len());
@@ -89,7 +95,17 @@ fn read_report(path: &Path) -> Result<Report, String> {
     let mut file = ReportFile::read(path).map_err(|problem| problem.to_string())?;
     let (name, text) = file.reports.pop().ok_or("has no report")?;
     let report = Report::read(&name, &text.map_err(|problem| problem.to_string())?);
-    report.map_err(|problems| Vec::from_iter(problems.iter().map(Problem::to_string)).join("; "))
+    report.map_err(|problems| joined(&problems))
+}
+
+fn check_csv(file: &CsvFile) -> Result<(), String> {
+    file.loggers().map_err(|problems| format!("{}.toml: {}", file.name(), joined(&problems)))?;
+    let content = file.content().map_err(|problem| problem.to_string())?;
+    metlog_engine::read_csv(&content).map(drop).map_err(|error| error.to_string())
+}
+
+fn joined(problems: &[Problem]) -> String {
+    Vec::from_iter(problems.iter().map(Problem::to_string)).join("; ")
 }
 
 /// Plans queries for an empty warehouse, which finds all mistakes that do not depend on the rows.
@@ -100,11 +116,13 @@ struct Planner {
 }
 
 impl Planner {
-    fn new() -> Result<Planner, Failure> {
+    fn new(folder: &Path) -> Result<Planner, Failure> {
         let store = metlog_sink::forward::empty_store();
         let engine = Engine::new(metlog_engine::Config::default(), store.objects, store.prefix, None);
         let now = chrono::Utc::now().timestamp_micros();
-        Ok(Planner { engine: engine.map_err(Failure::failed)?, runtime: runtime()?, now })
+        let reports = Arc::new(ReportTables::new(Some(folder.to_owned()), Library::default()));
+        let engine = engine.map_err(Failure::failed)?.with_reports(reports, Some(metlog_promql::evaluate));
+        Ok(Planner { engine, runtime: runtime()?, now })
     }
 
     fn check_rule(&self, rule: &Rule) -> Result<(), String> {
@@ -127,10 +145,13 @@ impl Planner {
             return metlog_promql::check(&query.filled.sql).map(|()| None).map_err(|error| error.message);
         }
         let sql = query.sql_with_empty_tables();
-        if regex!(r#"(?i)\b(from|join)\s+"?(senders|listeners)\b|\b(reports|kept)"?\."#).is_match(&sql) {
-            return Ok(None);
-        }
-        match self.runtime.block_on(async { self.engine.query(&sql).await.map(|rows| rows.schema()) }) {
+        let engine = self.engine.clone().with_frame(query.frame());
+        // Only a server has the status tables, the kept tables, and the saved reports, whose names end with a random
+        // number. And a call of a report may fit the reader's time range, although it does not fit this one.
+        let needs_server =
+            regex!(r"only available from a running|no table `kept\.|CSV file `[^`]*[-_][0-9a-f]{8}`|is not before to");
+        match self.runtime.block_on(async { engine.query(&sql).await.map(|rows| rows.schema()) }) {
+            Err(error) if needs_server.is_match(&error.message) => Ok(None),
             Ok(schema) => Ok(Some(schema)),
             Err(error) if matches!(error.kind, ErrorKind::Sql | ErrorKind::ReadOnly) => Err(error.message),
             Err(_) => Ok(None),
