@@ -25,6 +25,8 @@ export interface Config {
   severity?: Severity | SeverityWord
   /** The default type of messages. Default `metlog`. */
   type?: string
+  /** Fields of each message: an object or a `Map`. */
+  fields?: object
   /** Queue capacity. Messages beyond it are dropped and counted. Default 256 KiB. */
   queueBytes?: number
   /** Maximum request size. Default 16 KiB; at most 63 KiB. */
@@ -71,7 +73,7 @@ export declare class ConfigError extends Error {}
 export declare class Client {
   constructor(config?: Config)
   configure(config: Config): void
-  send(tokens: readonly string[], payload?: unknown): Outcome
+  send(tokens: readonly string[], payload?: unknown, fields?: object): Outcome
   message(payload?: unknown, options?: MessageOptions): Outcome
   /** Increments the counter `<logger>.<name>`. */
   incr(name: string, count?: number | bigint, rate?: number): Outcome

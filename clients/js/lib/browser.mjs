@@ -25,7 +25,7 @@ const RETRY_MS_MAX = 60_000
 const CONTENT_TYPE = 'text/plain;charset=UTF-8'
 /** Retryable statuses. */
 const TRY_AGAIN = new Set([408, 425, 429, 500, 502, 503, 504])
-const KEYS = ['url', 'logger', 'severity', 'type', 'queueBytes', 'batchBytes', 'intervalMs', 'disabledTimers']
+const KEYS = ['url', 'logger', 'severity', 'type', 'queueBytes', 'batchBytes', 'intervalMs', 'disabledTimers', 'fields']
 /** The words for each severity, from 0 to 7. */
 const SEVERITIES = [
   'emergency emerg panic', 'alert', 'critical crit fatal', 'error err severe', 'warning warn', 'notice',
@@ -80,8 +80,8 @@ export class Client {
   }
 
   /** Sends a message of the default type. `tokens` are strings that classify it; `payload` is its text. */
-  send(tokens, payload = '') {
-    return this.message(payload, { tokens })
+  send(tokens, payload = '', fields = undefined) {
+    return this.message(payload, { tokens, fields })
   }
 
   /** Sends a message with optional metadata. `timestamp` is a `Date` or Unix milliseconds. */
@@ -91,7 +91,7 @@ export class Client {
     return this.put(() => {
       const { type, tokens = [], fields, severity, timestamp } = options ?? {}
       const understood = severityOf(severity ?? settings.severity)
-      const given = fields instanceof Map ? Object.fromEntries(fields) : fields
+      const given = withShared(settings.fields, asObject(fields))
       return {
         timestamp: new Date(timestamp === undefined ? Date.now() : timestamp).toISOString(),
         type: type === undefined ? settings.type : String(type),
@@ -354,10 +354,22 @@ function check(given) {
   whole('queueBytes', queueBytes, batchBytes, 2 ** 30)
   whole('intervalMs', intervalMs, 1, 2 ** 31 - 1)
   if (typeof type !== 'string') throw new ConfigError('`type` must be a string')
+  if (typeof (given.fields ?? {}) !== 'object') throw new ConfigError('`fields` must be an object')
   return {
+    fields: given.fields ? { ...asObject(given.fields) } : undefined,
     url: `${url.replace(/\/+$/, '')}/submit/${encodeURIComponent(logger)}/`,
     severity, type, queueBytes, batchBytes, intervalMs, disabledTimers: new Set([disabledTimers].flat()),
   } // prettier-ignore
+}
+
+function asObject(fields) {
+  return fields instanceof Map ? Object.fromEntries(fields) : fields
+}
+
+/** A message's own field wins, unless it is null. */
+function withShared(shared, own) {
+  if (shared === undefined) return own
+  return { ...shared, ...Object.fromEntries(Object.entries(own ?? {}).filter(([, value]) => value !== undefined && value !== null)) }
 }
 
 function whole(key, value, least, most) {

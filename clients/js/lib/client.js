@@ -4,11 +4,12 @@
  */
 'use strict'
 
-const { environmentStopsStatsd, passes, settings: check } = require('./config.js')
+const { Captured, environmentStopsStatsd, passes, settings: check } = require('./config.js')
 const { Outcome } = require('./outcome.js')
 const { Pipe, now } = require('./pipe.js')
+const { NONE, lacking, scopeFields } = require('./scope.js')
 const { severityOf } = require('./severity.js')
-const { VERSION, current, spanClass } = require('./tracing.js')
+const { current, spanClass } = require('./tracing.js')
 const {
   asText, cleanMember, cleanName, decimal, flat, isError, isRecord, number, propertiesOf, tagSection,
 } = require('./values.js')
@@ -21,10 +22,16 @@ const NOTHING = Object.freeze([])
 
 /** The default client's `statsd` option, if it has one. It overrides the environment. */
 let statsdSwitch
+/** The clients that are on. */
+const clients = new Set()
+/** The open captures. The last one gets what any client sends. */
+const captures = []
 
 class Client {
   constructor(config) {
     this.pipe = undefined
+    // What the application has configured, and what is in effect. They differ during a capture.
+    this.configured = undefined
     this.settings = undefined
     this.environmentStopsStatsd = false
     if (config) this.configure(config)
@@ -32,24 +39,36 @@ class Client {
 
   /** Replaces the configuration and flushes the old queue. An invalid one throws a `ConfigError` and changes nothing. */
   configure(config) {
-    const settings = check(config)
+    this.apply(check(config))
+  }
+
+  /** Without settings, the client is off, except during a capture: a test needs no `init`. */
+  apply(configured) {
+    if (configured === undefined && captures.length === 0) {
+      this.close()
+      return
+    }
+    const settings = captures.length === 0 ? configured : captured(configured ?? check({ statsd: true }), captures.at(-1))
     const before = this.pipe
+    this.configured = configured
     this.settings = settings
     // Reading the environment is too slow to do in each call.
     this.environmentStopsStatsd = environmentStopsStatsd()
     this.pipe = new Pipe(settings)
+    clients.add(this)
     if (before) this.pipe.backlogs = before.backlogs
-    const fields = withVersion(undefined, settings.serviceVersion)
+    const fields = settings.fields.size === 0 ? undefined : [...settings.fields.values()].flat()
     this.plain = { severity: settings.severity, type: settings.type, tokens: NOTHING, payload: '', fields }
     if (before) before.close()
   }
 
   /** Sends a message of the default type. `tokens` are strings that classify it; `payload` is its text. */
-  send(tokens, payload = '') {
+  send(tokens, payload = '', fields = undefined) {
     const { pipe } = this
     if (pipe === undefined || pipe.outlets.length === 0) return OFF
-    if (typeof payload !== 'string' || !isTexts(tokens) || this.settings.filters !== undefined || current.getStore()) {
-      return this.message(payload, { tokens })
+    const isPlain = fields === undefined && typeof payload === 'string' && isTexts(tokens)
+    if (!isPlain || this.settings.filters !== undefined || current.getStore() || scopeFields() !== NONE) {
+      return this.message(payload, { tokens, fields })
     }
     const { plain } = this
     plain.tokens = tokens
@@ -84,7 +103,7 @@ class Client {
         logger: own === settings.logger ? undefined : own,
         tokens: typeof tokens === 'string' ? [tokens] : Array.from(tokens, asText),
         payload: asText(payload),
-        fields: withIds(withVersion(pairs, settings.serviceVersion)),
+        fields: withIds(withShared(settings.fields, fields, pairs)),
       })
     } catch {
       return pipe.dropInvalid()
@@ -204,6 +223,8 @@ class Client {
     const { pipe } = this
     pipe?.takeBacklogs()
     this.pipe = undefined
+    this.configured = undefined
+    clients.delete(this)
     return pipe === undefined || pipe.close()
   }
 
@@ -256,21 +277,48 @@ class Client {
 
 /** The client behind the module's functions. Its `statsd` option also applies to clients that have none. */
 class DefaultClient extends Client {
-  configure(config) {
-    super.configure(config)
-    const { followsSwitch, statsdDestination } = this.settings
-    statsdSwitch = followsSwitch ? undefined : statsdDestination !== undefined
+  apply(configured) {
+    super.apply(configured)
+    statsdSwitch = configured === undefined || configured.followsSwitch ? undefined : configured.statsdDestination !== undefined
   }
+
+  /** Runs a sync or async function, and resolves to what all clients would have sent meanwhile. */
+  async capture(run) {
+    const sent = new Captured()
+    const { configured } = this
+    const redirect = () => {
+      for (const client of clients) client.pipe.takeBacklogs()
+      for (const client of [...clients]) if (client !== this) client.apply(client.configured)
+      this.apply(configured)
+    }
+    captures.push(sent)
+    try {
+      redirect()
+      await run(sent)
+    } finally {
+      captures.splice(captures.indexOf(sent), 1)
+      redirect()
+    }
+    return sent
+  }
+}
+
+/** Changes only where things go. */
+function captured(settings, sent) {
+  const where = { captured: sent, isLocal: true }
+  return { ...settings, destinations: [where], statsdDestination: settings.statsdDestination && where, isCaptured: true }
 }
 
 const EMPTY_STATS = Object.freeze({
   queued: 0, statsdQueued: 0, filtered: 0, dropped: 0, oversize: 0, datagrams: 0, statsdDatagrams: 0, sendErrors: 0,
 }) // prettier-ignore
 
-/** Adds the service's version, if it has one, to a message's fields, unless it is already set. */
-function withVersion(fields, version) {
-  if (version === '' || fields?.some((key, i) => i % 2 === 0 && key === VERSION)) return fields
-  return [VERSION, version, ...(fields ?? NOTHING)]
+/** Adds the fields of the process and the current scope to `pairs`, which are a message's `own` fields, flattened. */
+function withShared(ofProcess, own, pairs) {
+  if (ofProcess.size === 0 && scopeFields() === NONE) return pairs
+  const out = lacking(ofProcess, own, pairs)
+  for (const text of pairs ?? NOTHING) out.push(text)
+  return out
 }
 
 /** Adds the current span's IDs to a message's fields, unless they are already set. */

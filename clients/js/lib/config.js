@@ -4,8 +4,11 @@
 'use strict'
 
 const { net, os } = require('./builtins.js')
+const { Captured } = require('./decode.js')
+const { entriesOf, readFields } = require('./scope.js')
 const { severityOfWord } = require('./severity.js')
 const { shared } = require('./shared.js')
+const { VERSION } = require('./tracing.js')
 
 const DATAGRAM_BYTES_MIN = 256
 const DATAGRAM_BYTES_MAX = 65507
@@ -17,7 +20,7 @@ const BODY_BYTES_MIN = 128
 const KEYS = [
   'destinations', 'statsd', 'statsdDestination', 'statsdPrefix', 'statsdDatagramBytes', 'logger', 'severity', 'type',
   'hostname', 'datagramBytes', 'queueBytes', 'keyId', 'key', 'disabledTimers', 'filters', 'sampling',
-  'flushTimeoutMs', 'exitTimeoutMs', 'handleSignals', 'serviceVersion', 'host',
+  'flushTimeoutMs', 'exitTimeoutMs', 'handleSignals', 'serviceVersion', 'host', 'fields',
 ] // prettier-ignore
 const FALSE_WORDS = ['false', 'f', 'off', 'no', '0']
 const FILTERS = ['severityMax', 'typeBlacklist', 'typeWhitelist', 'typeSeverityMax']
@@ -30,21 +33,14 @@ class ConfigError extends Error {
   }
 }
 
-/** A destination for tests: collects datagrams instead of sending them. */
-class Captured {
-  constructor() {
-    /** @type {Buffer[]} */
-    this.datagrams = []
-  }
-}
-
-/** `host:port`, `[::1]:5565`, or a `Captured`. Node has no Unix datagram sockets. */
+/** `host:port`, `[::1]:5565`, `stderr`, or a `Captured`. Node has no Unix datagram sockets. */
 function destination(key, where) {
-  if (where instanceof Captured) return { captured: where }
+  if (where instanceof Captured) return { captured: where, isLocal: true }
+  if (where === 'stderr') return { isStderr: true, isLocal: true }
   const found = typeof where === 'string' ? /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(where) : null
   const port = found ? Number(found[3]) : 0
   if (found === null || port < 1 || port > 65535) {
-    throw new ConfigError(`\`${key}\`: ${JSON.stringify(where)} is not host:port`)
+    throw new ConfigError(`\`${key}\`: ${JSON.stringify(where)} is not host:port or stderr`)
   }
   const host = found[1] || found[2]
   return { host, port, family: net.isIP(host) }
@@ -60,9 +56,12 @@ function onHost(host, port) {
 }
 
 /** By default, the statsd port of the option `host`, or else of the first host that gets the messages. */
-function statsdDestination(given, host, [first]) {
+function statsdDestination(given, host, destinations) {
+  const [first] = destinations
   if (given === undefined && host === '' && first?.host !== undefined) return { ...first, port: 8125 }
-  return destination('statsdDestination', given ?? onHost(host, 8125))
+  const configured = destination('statsdDestination', given ?? onHost(host, 8125))
+  // One variable must keep a laptop off the network, whatever else the application configures.
+  return first && !configured.isLocal && destinations.every((one) => one.isStderr) ? first : configured
 }
 
 /** Returns a complete, validated configuration. */
@@ -96,6 +95,9 @@ function settings(given) {
     exitTimeoutMs: whole('exitTimeoutMs', get('exitTimeoutMs', 250)),
     handleSignals: truth('handleSignals', get('handleSignals', true)),
   }
+  // What every message gets.
+  const version = result.serviceVersion === '' ? [] : [[VERSION, result.serviceVersion]]
+  result.fields = readFields(new Map([...version, ...fieldEntries(get('fields'))]))
   // A size that is set is a hard limit.
   result.longDatagramBytes = get('datagramBytes') === undefined ? DATAGRAM_BYTES_MAX : result.datagramBytes
   const names = [result.hostname, result.logger, ...(result.key ? [result.key.id] : [])]
@@ -137,10 +139,12 @@ function environmentStopsStatsd() {
   return FALSE_WORDS.includes(String(fromEnvironment().statsd).trim().toLowerCase())
 }
 
-/** The options that are set, over those of the environment. */
+/** The options that are set, over those of the environment. The fields of both are merged. */
 function overEnvironment(config) {
   const set = Object.entries(config ?? {}).filter(([, value]) => value !== undefined && value !== null)
-  return { ...fromEnvironment(), ...Object.fromEntries(set) }
+  const environment = fromEnvironment()
+  const fields = new Map([...fieldEntries(environment.fields), ...fieldEntries(config?.fields)])
+  return { ...environment, ...Object.fromEntries(set), fields }
 }
 
 function wrong(key, value, expected) {
@@ -201,6 +205,14 @@ function list(key, value) {
   if (value instanceof Captured) return [value]
   if (typeof value[Symbol.iterator] !== 'function') throw wrong(key, value, 'a list')
   return [...value]
+}
+
+/** The option `fields`: an object, a `Map`, or a text such as `env=prod,region=eu`. */
+function fieldEntries(value) {
+  if (value === undefined || (typeof value === 'object' && !Array.isArray(value))) return entriesOf(value)
+  const pairs = typeof value === 'string' ? list('fields', value).map((pair) => /^([^=]+)=(.*)$/s.exec(pair)) : [null]
+  if (pairs.includes(null)) throw wrong('fields', value, 'an object, or pairs such as env=prod,region=eu')
+  return pairs.map(([, key, text]) => [key.trim(), text.trim()])
 }
 
 function signingKey(id, secret) {

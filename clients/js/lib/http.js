@@ -1,12 +1,13 @@
 /**
  * Framework middleware. Each request becomes a span in the caller's trace, the timer `http.request`, and a counter such
- * as `http.response.get.200`.
+ * as `http.response.get.200`. It also gets a scope, for `bind`.
  */
 'use strict'
 
 const { watchExpress } = require('./express.js')
 const { client: standard } = require('./index.js')
 const { extract } = require('./propagation.js')
+const { NONE, withFields } = require('./scope.js')
 
 const METHODS = new Set(['get', 'head', 'post', 'put', 'delete', 'options', 'patch', 'trace', 'connect'])
 /** The status of a request whose client disconnected, as in nginx. */
@@ -71,6 +72,11 @@ function watch(measures, request, response, findings) {
   return span
 }
 
+/** Runs the rest of a request in its span, and in a scope that starts empty. */
+function serve(span, next) {
+  return withFields(NONE, () => span.run(next))
+}
+
 /** `app.use(metlog.express())`; also for connect, Polka and a bare `http.createServer`. */
 function express(options) {
   const measures = new Measures(options)
@@ -78,7 +84,7 @@ function express(options) {
     const findings = {}
     const span = watch(measures, request, response, findings)
     if (span.isRecording) watchExpress(request, findings)
-    if (next) span.run(next)
+    if (next) serve(span, next)
   }
 }
 
@@ -89,7 +95,7 @@ function fastify(options) {
     const found = new WeakMap()
     app.addHook('onRequest', (request, reply, next) => {
       found.set(request, { route: request.routeOptions?.url })
-      watch(measures, request.raw, reply.raw, found.get(request)).run(next)
+      serve(watch(measures, request.raw, reply.raw, found.get(request)), next)
     })
     app.addHook('onError', (request, _reply, error, next) => {
       if (found.has(request)) found.get(request).error = error
@@ -109,7 +115,7 @@ function koa(options) {
   return async (context, next) => {
     const findings = {}
     try {
-      return await watch(measures, context.req, context.res, findings).run(next)
+      return await serve(watch(measures, context.req, context.res, findings), next)
     } catch (error) {
       findings.error = error
       throw error
@@ -127,7 +133,7 @@ function hono(options) {
     const began = performance.now()
     const route = () => (context.req.routePath === '/*' ? undefined : context.req.routePath)
     try {
-      await span.run(next)
+      await serve(span, next)
     } catch (error) {
       measures.endSpan(span, 500, error, route())
       measures.end(began, context.req.method, 500)

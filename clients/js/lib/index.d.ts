@@ -29,7 +29,7 @@ export interface Filters {
 export interface Config {
   /** The listener's name or IP address, without a port, for messages and statsd values. Default `127.0.0.1`. */
   host?: string
-  /** `host:port`; each message goes to all of them. Default: port 5565 of `host`. */
+  /** `host:port` or `stderr`; each message goes to all of them. Default: port 5565 of `host`. */
   destinations?: string | Captured | Iterable<string | Captured>
   /** False: no statsd is sent. A client without it follows the default client's, or else `METLOG_STATSD`. */
   statsd?: boolean
@@ -42,6 +42,8 @@ export interface Config {
   logger?: string
   /** The version of the service, sent with each message and span. A new one is a deploy. */
   serviceVersion?: string
+  /** Fields of each message: an object or a `Map`. They are merged with those of `METLOG_FIELDS`. */
+  fields?: object
   /** The default severity of messages. Default 6. */
   severity?: Severity | SeverityWord
   /** The default type of messages. Default `metlog`. */
@@ -129,9 +131,27 @@ export declare class Span {
   end(): void
 }
 
+/** A message that was sent. Its values are texts, as they are stored. */
+export interface Message {
+  /** Microseconds since 1970. */
+  timestamp: number
+  type: string
+  logger: string
+  severity: Severity
+  tokens: string[]
+  payload: string
+  fields: Record<string, string>
+  hostname: string
+  pid: number
+}
+
 /** A destination for tests: collects datagrams instead of sending them. */
 export declare class Captured {
   datagrams: Buffer[]
+  /** The messages, in the order in which they were sent. */
+  messages(): Message[]
+  /** The statsd lines, such as `logins:1|c`, in the order in which they were sent. */
+  statsdLines(): string[]
 }
 
 /** The configuration is invalid. The message names the option. */
@@ -140,7 +160,7 @@ export declare class ConfigError extends Error {}
 export declare class Client {
   constructor(config?: Config)
   configure(config: Config): void
-  send(tokens: readonly string[], payload?: unknown): Outcome
+  send(tokens: readonly string[], payload?: unknown, fields?: object): Outcome
   message(payload?: unknown, options?: MessageOptions): Outcome
   incr(name: string, count?: number | bigint, rate?: number | MetricOptions): Outcome
   decr(name: string, count?: number, rate?: number | MetricOptions): Outcome
@@ -185,6 +205,14 @@ export declare const trace: Client['trace']
 export declare function currentContext(): Context | undefined
 /** Returns the current span's IDs as the fields of a log record, such as for pino's `mixin`. */
 export declare function traceFields(): { trace_id?: string; span_id?: string }
+/** Returns the current scope's fields and the current span's IDs, for a log record such as in pino's `mixin`. */
+export declare function contextFields(): Record<string, string>
+/** Runs a sync or async function, whose messages get these fields, and returns its result. */
+export declare function scope<T>(fields: object, run: () => T): T
+/** Adds fields for the rest of the current request or scope. `null` removes one. Outside a scope, it only warns once. */
+export declare function bind(fields: object): void
+/** For tests: runs a sync or async function, and resolves to what all clients would have sent meanwhile. */
+export declare function capture(run: (sent: Captured) => unknown): Promise<Captured>
 export declare const flush: Client['flush']
 export declare const close: Client['close']
 export declare const stats: Client['stats']

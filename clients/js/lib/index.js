@@ -9,6 +9,7 @@
 
 const { Client, DefaultClient, Outcome } = require('./client.js')
 const { Captured, ConfigError, overEnvironment } = require('./config.js')
+const { bind, lacking, scope } = require('./scope.js')
 const { shared } = require('./shared.js')
 const { Span, currentContext, traceFields } = require('./tracing.js')
 
@@ -21,10 +22,20 @@ function init(config = {}) {
   return client
 }
 
+/** Returns the current scope's fields and the current span's IDs, for a log record such as in pino's `mixin`. */
+function contextFields() {
+  const fields = traceFields()
+  const pairs = lacking()
+  for (let i = 0; i < pairs.length; i += 2) fields[pairs[i]] = pairs[i + 1]
+  return fields
+}
+
 const calls = [
   'send', 'message', 'incr', 'decr', 'count', 'gauge', 'gaugeDelta', 'timing', 'histogram', 'set', 'timer', 'time',
-  'span', 'trace', 'flush', 'close', 'stats',
+  'span', 'trace', 'flush', 'close', 'stats', 'capture',
 ] // prettier-ignore
 
-module.exports = { Captured, Client, ConfigError, Outcome, Span, client, currentContext, init, traceFields }
+module.exports = {
+  Captured, Client, ConfigError, Outcome, Span, bind, client, contextFields, currentContext, init, scope, traceFields,
+} // prettier-ignore
 for (const call of calls) module.exports[call] = client[call].bind(client)

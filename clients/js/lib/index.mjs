@@ -4,7 +4,7 @@ import metlog from './index.js'
 
 export const {
   Captured, Client, ConfigError, Outcome, Span, client, currentContext, init, send, message, incr, decr, count, gauge, gaugeDelta, timing,
-  histogram, set, timer, time, span, trace, flush, close, stats, traceFields,
+  histogram, set, timer, time, span, trace, flush, close, stats, traceFields, bind, capture, contextFields, scope,
 } = metlog // prettier-ignore
 
 export default metlog

@@ -9,6 +9,7 @@
 
 const { udpSocket, usable } = require('./addresses.js')
 const { dns, timers } = require('./builtins.js')
+const { show } = require('./decode.js')
 const { isExiting } = require('./shutdown.js')
 const { ThreadLookup, knownToWorker, shareWithWorkers } = require('./thread_lookup.js')
 
@@ -32,7 +33,8 @@ const SEND_BUFFER_BYTES_MIN = 131_072
 
 class Outlet {
   /**
-   * @param {{captured?: {datagrams: Buffer[]}, host?: string, port?: number, family?: number}} destination
+   * @param {{captured?: {datagrams: Buffer[]}, isStderr?: boolean, isLocal?: boolean, host?: string, port?: number,
+   *   family?: number}} destination a local one is captured or stderr, and has no socket
    * @param {number} bytesMax of datagrams that wait until the socket is open, or in the socket
    * @param {() => void} onError called for each datagram that is not sent
    * @param {Map<string, ThreadLookup>} threadLookups by hostname, shared with the pipe's other outlets
@@ -62,14 +64,14 @@ class Outlet {
     /** True if the next lookup has no timer, because the last one was slow. */
     this.awaitsTraffic = false
     this.isClosed = false
-    if (!destination.captured) this.open()
+    if (!destination.isLocal) this.open()
   }
 
   /** False: there is no room for more, or the process exits before the socket can open. */
   get hasRoom() {
     // `bytes` includes datagrams that the socket has sent, but will report only in a later turn of the event loop.
     if (this.isConnected) return this.bytes < this.bytesMax || this.unsentBytes < this.bytesMax
-    if (this.destination.captured !== undefined) return true
+    if (this.destination.isLocal) return true
     // So much before the first lookup has answered suggests a job that does not return to the event loop.
     if (this.bytes > this.bytesMax / 64) this.lookUpInThread(0)
     return this.isConnected || (this.bytes < this.bytesMax && !isExiting())
@@ -88,6 +90,10 @@ class Outlet {
   send(datagram) {
     if (this.destination.captured) {
       this.destination.captured.datagrams.push(datagram)
+      return
+    }
+    if (this.destination.isStderr) {
+      if (!show(datagram)) this.onError()
       return
     }
     this.passOrKeep(datagram)

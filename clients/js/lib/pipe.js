@@ -85,8 +85,10 @@ class Pipe {
     /** Functions that make a logger hand over at once the records that it has kept during a burst. */
     this.backlogs = new Set()
     this.isTakingBacklogs = false
-    this.mayBeTerminated = !isMainThread && this.all().some((outlet) => !outlet.destination.captured)
+    this.mayBeTerminated = !isMainThread && this.all().some((outlet) => !outlet.destination.isLocal)
     this.directCallsLeft = this.mayBeTerminated ? DIRECT_CALLS : 0
+    // Then a line appears in order with the application's own output, and a test can read it at once.
+    if (settings.isCaptured || this.all().some((outlet) => outlet.destination.isStderr)) this.directCallsLeft = Infinity
     this.hasWaitedForLookups = false
     watch(this)
   }
@@ -239,7 +241,7 @@ class Pipe {
     // The last cause stays 0, because the runtime does not say which statsd datagram a socket has refused.
     const report = [this.firstSentAt, dropped - oversize - this.invalid, oversize, this.invalid, 0]
     const bytes = this.datagram.heartbeat(now(), datagrams, dropped, -1, report)
-    for (const outlet of this.outlets) if (!outlet.destination.captured) outlet.passOrKeep(bytes)
+    for (const outlet of this.outlets) if (!outlet.destination.isLocal) outlet.passOrKeep(bytes)
   }
 
   /** Sends everything queued, and resolves to whether that succeeded. */

@@ -2,7 +2,9 @@
 'use strict'
 
 const { TextEncoder } = require('./builtins.js').util
+const { lacking } = require('./scope.js')
 const { VERSION } = require('./tracing.js')
+const { NAME_BYTES_MAX } = require('./wire.js')
 
 const SERVICE = 'service.name'
 /** The field that marks a shortened record. */
@@ -41,8 +43,9 @@ function sendRecord(client, { payload, fields, severity, logger, timestamp }) {
   if (pipe === undefined || settings === undefined) return
   const isPartOfService = logger !== undefined && settings.logger !== '' && settings.logger !== logger
   if (isPartOfService && !fields.has(SERVICE)) fields.set(SERVICE, settings.logger)
-  const added = size(logger ?? '') + size(VERSION) + size(settings.serviceVersion)
-  const fitted = fit(payload, fields, pipe.datagram.room - RESERVED_BYTES - Math.min(added, 3 * VALUE_BYTES_MIN))
+  let added = Math.min(size(logger ?? ''), NAME_BYTES_MAX + LENGTH_BYTES)
+  for (const text of lacking(settings.fields)) added += size(text)
+  const fitted = fit(payload, fields, pipe.datagram.room - RESERVED_BYTES - added)
   /** @type {any} */
   const options = { type: 'log', severity, logger, timestamp, fields: fitted.fields }
   client.message(fitted.payload, options)

@@ -46,9 +46,9 @@ function isEnding() {
 function watch(pipe) {
   pipes.add(pipe)
   if (pipe.mayBeTerminated) flushBeforeAnswers()
-  /** @type {{ destination: { captured?: unknown } }[]} */
+  /** @type {{ destination: { isLocal?: boolean } }[]} */
   const outlets = pipe.all()
-  if (handlesSignals || !pipe.settings.handleSignals || outlets.every((outlet) => outlet.destination.captured)) return
+  if (handlesSignals || !pipe.settings.handleSignals || outlets.every((outlet) => outlet.destination.isLocal)) return
   // The listeners stay for good: removing one discards a signal that is waiting for the event loop.
   handlesSignals = true
   // Listeners need the event loop, so they would keep a signal from ending a script that never returns to it.

@@ -12,6 +12,7 @@ const { clearInterval, setInterval } = require('./builtins.js').timers
 const metlog = require('./index.js')
 const { readTime, take, withUniqueKeys, withoutColours } = require('./json_lines.js')
 const { congestion, sendRecord } = require('./records.js')
+const { NONE, scopeFields, withFields } = require('./scope.js')
 const { rankLevel, severityOfWord, warnOfLevel } = require('./severity.js')
 const { asText, flat, isError, stackOf } = require('./values.js')
 
@@ -28,6 +29,44 @@ const WITH_ZONE = /(?:Z|[+-]\d\d:?\d\d)$/
 
 /** @typedef {Record<string | symbol, any>} Info */
 /** @typedef {import('node:stream').Transform & { level: string, levels: Record<string, number> }} Logger */
+
+/**
+ * The fields of the scope in which a record was logged.
+ * @type {WeakMap<object, import('./scope.js').Shared>}
+ */
+const scopes = new WeakMap()
+/** The loggers whose records are noted there. */
+const remembering = new WeakSet()
+
+/**
+ * In a burst, winston keeps records, and passes them on later in the context of any request. So a record's scope is
+ * noted when it enters the logger, and again for what the logger's format has made of it.
+ * @param {any} logger
+ */
+function rememberScopes(logger) {
+  const { write, _transform: transform, push } = logger
+  if (remembering.has(logger) || typeof transform !== 'function') return
+  remembering.add(logger)
+
+  let formatting = NONE
+  const note = (info, fields) => {
+    if (fields === NONE) scopes.delete(info)
+    else if (Object(info) === info) scopes.set(info, fields)
+  }
+  // A child logger inherits these, and calls its parent's `write`.
+  logger.write = function (info, ...rest) {
+    note(info, scopeFields())
+    return write.call(this, info, ...rest)
+  }
+  logger._transform = function (info, ...rest) {
+    formatting = scopes.get(info) ?? NONE
+    return transform.call(this, info, ...rest)
+  }
+  logger.push = function (info, ...rest) {
+    note(info, formatting)
+    return push.call(this, info, ...rest)
+  }
+}
 
 class MetlogTransport extends Writable {
   /**
@@ -50,7 +89,10 @@ class MetlogTransport extends Writable {
     this.handleRejections = handleRejections
     /** @type {Logger | undefined} */
     this.parent = undefined
-    this.once('pipe', (logger) => (this.parent = /** @type {any} */ (logger)))
+    this.once('pipe', (logger) => {
+      this.parent = /** @type {any} */ (logger)
+      rememberScopes(logger)
+    })
   }
 
   /**
@@ -107,7 +149,10 @@ class MetlogTransport extends Writable {
   log(info, done = () => {}) {
     try {
       const formatted = this.format ? this.format.transform({ ...plain(info) }, this.format.options) : info
-      if (formatted) sendRecord(this.client, recordOf(formatted, this.parent?.levels))
+      const send = () => formatted && sendRecord(this.client, recordOf(formatted, this.parent?.levels))
+      const fields = this.parent === undefined ? scopeFields() : (scopes.get(info) ?? NONE)
+      if (fields === scopeFields()) send()
+      else withFields(fields, send)
     } catch {
       this.client.pipe?.dropInvalid()
     }

@@ -260,4 +260,4 @@ function signed(bytes, key) {
   return Buffer.concat([bytes, createHmac('sha256', key.secret).update(bytes).digest()])
 }
 
-module.exports = { Datagram, NAME_BYTES_MAX }
+module.exports = { Datagram, FLAG_SIGNED, MAC_BYTES, MAGIC, MESSAGE_LOGGER, NAME_BYTES_MAX }

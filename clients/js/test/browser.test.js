@@ -79,6 +79,14 @@ test('in Chromium', WITH_BINARY, async (t) => {
     assert.equal(await rows(type), count, 'none twice')
   }
 
+  await t.test('fields of the page and of `send`', async () => {
+    const page = await open({ type: 'purchase', fields: { env: 'prod', plan: 'free' } })
+    await page.evaluate(() => globalThis.metlog.send(['cart'], '', { plan: 'pro', env: null }) && globalThis.metlog.flush())
+    await arrived('purchase', 1)
+    assert.equal(await listener.one("select fields['env'] || ' ' || fields['plan'] from messages where type = 'purchase'"), 'prod pro')
+    await page.close()
+  })
+
   await t.test('messages, counters and timers', async () => {
     const page = await open()
     const outcomes = await page.evaluate(() => {

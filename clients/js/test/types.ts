@@ -31,4 +31,8 @@ metlog.span('x', { attributes: order }).set(order).event('paid', order)
 page.message('x', { fields: order })
 // @ts-expect-error: fields have keys
 metlog.message('x', { fields: 'id' })
-export { outcome, promise, result }
+
+metlog.init({ fields: { env: 'prod' } }).send(['purchase'], '', order)
+const scoped: Promise<number> = metlog.scope(order, async () => (metlog.bind({ user: 25 }), 7))
+const user: Promise<string> = metlog.capture(() => scoped).then((sent) => sent.messages()[0].fields.user)
+export { outcome, promise, result, user }

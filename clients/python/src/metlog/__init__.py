@@ -14,20 +14,23 @@ from __future__ import annotations
 import os
 from typing import Any, Mapping, Optional
 
+from . import _config
 from ._client import Client
 from ._config import ConfigError, from_environment, from_ini, from_toml
-from ._default import default
+from ._decode import Message
+from ._default import capture, default
 from ._outcome import Outcome, Stats
 from ._outlet import Captured, Destination
+from ._scope import bind, scope
 from ._spans import Span, current_context
 from ._timer import Timer
 from .propagation import Context
 
 __version__ = "0.1.1"
 __all__ = [
-    "Captured", "Client", "ConfigError", "Context", "Destination", "Outcome", "Span", "Stats", "Timer",
-    "close", "count", "current_context", "decr", "default", "flush", "gauge", "gauge_delta", "histogram", "incr",
-    "init", "message", "send", "set", "span", "stats", "timer", "timing",
+    "Captured", "Client", "ConfigError", "Context", "Destination", "Message", "Outcome", "Span", "Stats", "Timer",
+    "bind", "capture", "close", "count", "current_context", "decr", "default", "flush", "gauge", "gauge_delta",
+    "histogram", "incr", "init", "message", "scope", "send", "set", "span", "stats", "timer", "timing",
 ]  # fmt: skip
 
 
@@ -40,12 +43,13 @@ def init(
     ``METLOG_LOGGER`` override it, and keywords override both. The options::
 
         host = "127.0.0.1"                    # the listener, for messages and statsd values
-        destinations = ["<host>:5565"]        # each message goes to all of them; also "unix:/run/metlog.sock"
+        destinations = ["<host>:5565"]        # each message goes to all of them; also "unix:/path" and "stderr"
         statsd = True                         # False: no statsd is sent, nor by facades and other clients
         statsd_destination = "<host>:8125"    # without `host`, on the host of the first destination
         statsd_prefix = ""                    # "sync": each statsd name becomes `sync.<name>`
         logger = ""                           # the name of the service or component
         service_version = ""                  # sent with each message and span; a new one is a deploy
+        fields = {}                           # of each message; those of file, variable and keyword are merged
         severity = 6                          # the default severity of messages
         type = "metlog"                       # the default type of messages
         hostname = …                          # defaults to the system's hostname
@@ -77,8 +81,10 @@ def init(
     environment = from_environment()
     if "filters" in environment and isinstance(given.get("filters"), Mapping):
         environment["filters"] = {**given["filters"], **environment["filters"]}
+    fields = [_config.fields(source.get("fields")) for source in (given, environment, keywords)]
     given.update(environment)
     given.update(keywords)
+    given["fields"] = {key: value for source in fields for key, value in source.items()}
     default.configure(given)
     return default
 

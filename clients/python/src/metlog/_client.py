@@ -14,10 +14,11 @@ import weakref
 from time import time_ns
 from typing import Any, Callable, Mapping, Optional, Sequence, Union
 
-from . import _config, _lines, _messages, _severity, _spans, _switch, _tags, _values, _wire, _workers, sampling
+from . import _config, _lines, _messages, _scope, _severity, _spans, _switch, _tags, _values, _wire, _workers, sampling
 from ._lines import Number, Tags
-from ._messages import VARINTS, VERSION
+from ._messages import VARINTS
 from ._outcome import DROPPED, FILTERED, OFF, OVERSIZE, QUEUED, SAMPLED_OUT, Outcome, Stats
+from ._outlet import Captured, Destination
 from ._pipe import STRETCH, Pipe
 from ._process import chance
 from ._stderr import complain
@@ -30,6 +31,7 @@ _join = ",".join
 _keys = _messages.keys
 _known_tags = _tags.tree
 _current_span = _spans.current.get
+_current_scope = _scope.current.get
 
 
 class Client:
@@ -42,6 +44,8 @@ class Client:
         Raises:
             ConfigError: if an option is invalid.
         """
+        #: What the application has configured, and what is in effect. They differ during a capture.
+        self._configured: Optional[_config.Settings] = None
         self._settings: Optional[_config.Settings] = None
         self._pipe: Any = _OFF
         self._all_timed = True
@@ -59,9 +63,15 @@ class Client:
         """
         self._apply(_config.settings(config))
 
-    def _apply(self, settings: _config.Settings) -> None:
+    def _apply(self, settings: Optional[_config.Settings]) -> None:
         _values.prepare()
         self.close()
+        self._configured = settings
+        if captures:
+            # A test needs no `init`.
+            settings = _captured(settings or _config.settings({"statsd": True}), captures[-1])
+        if settings is None:
+            return
         self._settings = settings
         self._all_timed = not settings.disabled_timers
         self.sampler = _sampler(settings)
@@ -71,16 +81,21 @@ class Client:
 
     # Messages.
 
-    def send(self, tokens: Sequence[str], payload: Any = "", *, msg: Any = None) -> Outcome:
+    def send(
+        self, tokens: Sequence[str], payload: Any = "", fields: Optional[Mapping[Any, Any]] = None, *, msg: Any = None
+    ) -> Outcome:
         """Sends a message of the default type. ``tokens`` are strings that classify it; ``payload`` is its text,
-        or a dictionary or list, which is sent as JSON.
+        or a dictionary or list, which is sent as JSON. ``fields`` are named values, as for ``message``.
 
         ``msg`` is another name for ``payload``. If both are given, ``msg`` becomes a field.
         """
         if msg is not None:
-            if type(payload) is not str or payload:
-                return self.message(payload, tokens=tokens, fields={"msg": msg})
-            payload = msg
+            if type(payload) is str and not payload:
+                payload = msg
+            elif fields is None or isinstance(fields, Mapping):
+                fields = {"msg": msg, **(fields or {})}
+        if fields is not None:
+            return self.message(payload, tokens=tokens, fields=fields)
         pipe = self._pipe
         try:
             if (
@@ -89,8 +104,9 @@ class Client:
                 and type(tokens) is tuple
                 and type(payload) is str
                 # The cheapest way both to measure the tokens and to check that they are strings.
-                and len(_join(tokens)) + len(payload) <= pipe.body_max
+                and len(_join(tokens)) + len(payload) <= pipe.plain_max
                 and _current_span() is None
+                and not (_scope.is_used and _current_scope())
             ):
                 pipe.messages.append((time_ns(), tokens, payload))
                 if pipe.asleep:
@@ -117,14 +133,22 @@ class Client:
         pipe = self._pipe
         if not pipe.limit:
             return OFF
-        if timestamp is None and _type(payload) is str and pipe.mine[0] and _current_span() is None:
+        if (
+            timestamp is None
+            and _type(payload) is str
+            and pipe.mine[0]
+            and _current_span() is None
+            and not (_scope.is_used and _current_scope())
+        ):
             # Fast path: a head and keys seen before, with short ASCII values. Anything else falls through.
             try:
                 flags, head = pipe.heads[type, tokens, severity, logger]
+                counts = pipe.field_counts
                 if not fields:
-                    pairs = pipe.field_counts[0]
+                    pairs = counts[0]
                 else:
-                    counts = VARINTS if VERSION in fields and fields[VERSION] is not None else pipe.field_counts
+                    if counts is not VARINTS and not pipe.shared_keys.isdisjoint(fields):
+                        raise LookupError
                     pairs = counts[count := len(fields)]
                     for key in fields:
                         value = fields[key]
@@ -169,12 +193,17 @@ class Client:
             pairs.append(("severity", _values.as_text(given_severity)))
         if isinstance(payload, BaseException):
             pairs = [*_values.exception_fields(payload).items(), *pairs]
-        version = pipe.settings.service_version
-        if version and all(key != VERSION for key, _ in pairs):
-            pairs.insert(0, (VERSION, version))
+        if (_scope.is_used and _current_scope()) or (
+            pipe.shared and pairs and not pipe.shared_keys.isdisjoint((*dict(pairs), *(fields or ())))
+        ):
+            pairs = _scope.lacking(pipe.settings.fields, fields, pairs) + pairs
+        elif pipe.shared:
+            pairs = pipe.shared + pairs
         ids = _spans.current_ids()
         if ids is not None:
-            pairs += [pair for pair in ids.items() if not fields or fields.get(pair[0]) is None]
+            for key, _ in pairs:
+                ids.pop(key, None)
+            pairs += ids.items()
         flags, body = head[0], head[1] + _messages.tail(payload, pairs)
         if len(body) > pipe.long_body_max:
             pipe.count_dropped(is_oversize=True)
@@ -366,7 +395,7 @@ class Client:
     def close(self, seconds: Optional[float] = None) -> bool:
         """Flushes, then turns the client off. Returns False if the flush timed out."""
         pipe, self._pipe = self._pipe, _OFF
-        self._settings = None
+        self._configured = self._settings = None
         self.sampler = sampling.Share(0.0)
         return pipe is _OFF or not pipe.mine[0] or bool(pipe.close(_timeout(pipe, seconds)))
 
@@ -423,6 +452,18 @@ def _timeout(pipe: Pipe, seconds: Optional[float]) -> float:
     return pipe.settings.flush_timeout if seconds is None else seconds
 
 
+def _captured(settings: _config.Settings, sent: Captured) -> _config.Settings:
+    """Changes only where things go. A test needs no thread, and must lose nothing to a full queue."""
+    where = Destination(sent)
+    return settings._replace(
+        destinations=[where],
+        statsd_destination=settings.statsd_destination and where,
+        sampling=1.0 if isinstance(settings.sampling, str) else settings.sampling,
+        queue_messages=1 << 30,
+        thread="none",
+    )
+
+
 def _sampler(settings: _config.Settings) -> Any:
     if not settings.destinations:
         return sampling.Share(0.0)
@@ -463,6 +504,8 @@ class _Off:
 _OFF: Any = _Off()
 _clients: "weakref.WeakSet[Client]" = weakref.WeakSet()
 _becoming = threading.RLock()
+#: The open captures. The last one gets what any client sends.
+captures: "list[Captured]" = []
 
 
 def follower(config: Mapping[str, Any]) -> Client:
@@ -475,6 +518,13 @@ def follower(config: Mapping[str, Any]) -> Client:
     if config:
         client.configure(_switch.following(config))
     return client
+
+
+def redirect_others(default: Client) -> None:
+    """Makes the other configured clients follow a change of :data:`captures`."""
+    for client in list(_clients):
+        if client is not default and client._configured is not None:
+            client._apply(client._configured)
 
 
 def _close_all() -> None:

@@ -13,8 +13,9 @@ import re
 import threading
 from typing import Any, Dict, FrozenSet, Iterable, List, Mapping, NamedTuple, Optional, Tuple, Union
 
-from . import _wire
-from ._outlet import Captured, Destination
+from . import _scope, _wire
+from ._messages import VERSION
+from ._outlet import Captured, Destination, is_socket
 from ._severity import BY_WORD
 
 #: Default capacity of the message queue, and of the statsd queue.
@@ -65,6 +66,8 @@ class Settings(NamedTuple):
     logger: str
     #: Empty if the service names none.
     service_version: str
+    #: What every message gets: the version, and the option ``fields``.
+    fields: _scope.Shared
     severity: int
     type: str
     hostname: str
@@ -93,7 +96,7 @@ KEYS = frozenset(
     (
         "destinations", "statsd", "statsd_destination", "statsd_prefix", "statsd_datagram_bytes", "logger", "severity",
         "type", "hostname", "datagram_bytes", "queue_messages", "queue_bytes", "key_id", "key", "disabled_timers",
-        "service_version", "filters", "thread", "sampling", "host", *TIMEOUTS,
+        "service_version", "filters", "thread", "sampling", "host", "fields", *TIMEOUTS,
     )
 )  # fmt: skip
 
@@ -116,6 +119,10 @@ def settings(given: Mapping[str, Any]) -> Settings:
     if statsd_on:
         where = given["statsd_destination"] if "statsd_destination" in given else _statsd_default(host, destinations)
         statsd_destination = _destination("statsd_destination", where)
+        # One variable must keep a laptop off the network, whatever else the application configures.
+        if destinations and all(one.is_stderr for one in destinations) and is_socket(statsd_destination):
+            statsd_destination = destinations[0]
+    version = _name("service_version", get("service_version", ""))
     result = Settings(
         destinations=destinations,
         statsd_destination=statsd_destination,
@@ -123,7 +130,8 @@ def settings(given: Mapping[str, Any]) -> Settings:
         statsd_prefix=_prefix(get("statsd_prefix", "")),
         statsd_datagram_bytes=_datagram("statsd_datagram_bytes", get("statsd_datagram_bytes")),
         logger=_name("logger", get("logger", "")),
-        service_version=_name("service_version", get("service_version", "")),
+        service_version=version,
+        fields=_scope.shared({VERSION: version, **fields(get("fields"))} if version else fields(get("fields"))),
         severity=_severity("severity", get("severity", 6)),
         type=_name("type", get("type", "metlog")),
         hostname=_name("hostname", get("hostname") or _hostname()),
@@ -329,6 +337,20 @@ def _prefix(value: Any) -> str:
     if re.search(r"[:|@#\s\x00-\x1f\x7f]", prefix):
         raise ConfigError("`statsd_prefix` must not contain `:`, `|`, `@`, `#`, whitespace or control characters")
     return prefix + "." if prefix else ""
+
+
+def fields(value: Any) -> Dict[Any, Any]:
+    """Reads the option ``fields``: a mapping, or a text such as ``env=prod,region=eu``.
+
+    Raises:
+        ConfigError: if it is neither.
+    """
+    if value is None or isinstance(value, Mapping):
+        return dict(value or {})
+    pairs = [pair.partition("=") for pair in _split(value)] if isinstance(value, str) else None
+    if pairs is None or not all(key and equals for key, equals, _ in pairs):
+        raise _wrong("fields", value, "a mapping, or pairs such as env=prod,region=eu")
+    return {key.strip(): text.strip() for key, _, text in pairs}
 
 
 def _texts(key: str, value: Any) -> List[str]:

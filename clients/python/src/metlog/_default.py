@@ -1,4 +1,4 @@
-"""The process-wide client, and how its configuration reaches workers that are started without a fork.
+"""The process-wide client, how tests capture it, and how its configuration reaches workers that are not forked.
 
 ``multiprocessing`` copies the dictionary ``_config`` of the current process into each new ``Process``, which ``spawn``
 and ``forkserver`` then pickle. An item in it that configures the client when it is unpickled thus reaches every worker,
@@ -8,10 +8,11 @@ and theirs in turn. Unlike the environment, that pipe shows the signing key to n
 from __future__ import annotations
 
 import contextlib
-from typing import Any, Dict, Mapping, Optional, Tuple
+from typing import Any, Dict, Iterator, Mapping, Optional, Tuple
 
-from . import _config, _switch
+from . import _client, _config, _switch
 from ._client import Client
+from ._outlet import Captured
 
 
 class _DefaultClient(Client):
@@ -30,6 +31,28 @@ class _DefaultClient(Client):
 
 #: The process-wide client behind the package's functions.
 default: Client = _DefaultClient()
+
+
+@contextlib.contextmanager
+def capture() -> Iterator[Captured]:
+    """For tests: ``with metlog.capture() as sent:`` collects what all clients and threads of this process send in the
+    block, and sends nothing. Read ``sent.messages()`` and ``sent.statsd_lines()``, in the block or after it.
+
+    It works with or without ``init``, also with one in the block. The earlier configuration returns at the end."""
+    sent = Captured()
+    sent._flush = _client._flush_all
+    configured, statsd = default._configured, _switch.sources().get(_switch.INIT)
+    _client.captures.append(sent)
+    try:
+        default._apply(configured)
+        _client.redirect_others(default)
+        yield sent
+    finally:
+        _client.captures.remove(sent)
+        _switch.turn(_switch.INIT, statsd)
+        default._apply(configured)
+        _client.redirect_others(default)
+        sent._flush = None
 
 
 class _Inherited:

@@ -30,11 +30,13 @@ class Frames:
         self,
         settings: Settings,
         room: int,
+        no_fields: str,
         send: Callable[[int, bytes], None],
         route: Callable[[Any], bool],
         count_dropped: Callable[..., None],
     ) -> None:
-        """``route`` sees each item of the third form, and returns whether it belongs in a datagram."""
+        """``no_fields`` ends an item of the first form. ``route`` sees each item of the third form, and returns whether
+        it belongs in a datagram."""
         self._settings, self._room = settings, room
         #: The room for an item that has a datagram to itself.
         self.long_room = room + settings.long_datagram_bytes - settings.datagram_bytes
@@ -45,7 +47,7 @@ class Frames:
         #: Bytes left in the open datagram; 0 if none is open.
         self._free = 0
         self._opened_at = 0
-        self._no_fields = _messages.field_counts(settings.service_version)[0]
+        self._no_fields = no_fields
         self._heads: Dict[Tuple[str, ...], str] = {}
 
     def take(self, queue: "Deque[Any]", count: int) -> None:

@@ -10,7 +10,7 @@ from typing import Any, Dict, Iterable, List, Optional, Sequence, Tuple
 
 from . import _values, _wire
 
-_HAS_LOGGER, _HAS_ORIGIN, _HAS_ENV_VERSION = 0b1000, 0b1_0000, 0b10_0000
+HAS_LOGGER, _HAS_ORIGIN, _HAS_ENV_VERSION = 0b1000, 0b1_0000, 0b10_0000
 #: Numbers below this are encoded by table lookup.
 TABLE_SIZE = 2_048
 VARINTS = [_wire.varint(number).decode("latin-1") for number in range(TABLE_SIZE)]
@@ -42,7 +42,7 @@ def head(
     """Returns a message's flags byte, and everything between its timestamp and its payload."""
     flags, names = severity, _wire.name(type_name)
     if logger is not None:
-        flags |= _HAS_LOGGER
+        flags |= HAS_LOGGER
         names += _wire.name(logger)
     if origin is not None:
         flags |= _HAS_ORIGIN
@@ -59,12 +59,12 @@ def tail(payload: Any, fields: Iterable[Tuple[str, str]]) -> str:
     return text(_values.payload_text(payload)) + varint(len(pairs)) + "".join(pairs)
 
 
-def field_counts(version: str) -> List[str]:
-    """For each number of a message's own fields, what precedes them: the total, and the version if there is one."""
-    if not version:
+def field_counts(shared: Sequence[Tuple[str, str]]) -> List[str]:
+    """For each number of a message's own fields, what precedes them: the total, and the fields of the process."""
+    if not shared:
         return VARINTS
-    field = text(VERSION) + text(version)
-    return [count + field for count in VARINTS[1:128]]
+    encoded = "".join(text(key) + text(value) for key, value in shared)
+    return [varint(len(shared) + own) + encoded for own in range(127)]
 
 
 class Dated:

@@ -12,7 +12,8 @@ import ipaddress
 import time
 from typing import Any, Callable, List, Optional, Tuple
 
-from . import _native, _wire
+from . import _decode, _native, _stderr, _wire
+from ._decode import Message
 from ._moves import Moves
 
 #: After an error, how long until a destination is opened again, in seconds.
@@ -30,6 +31,9 @@ _FULL = (errno.EAGAIN, errno.ENOBUFS, errno.EWOULDBLOCK)
 class Captured:
     """A destination for tests: collects the datagrams in ``datagrams`` instead of sending them."""
 
+    #: Brings ``datagrams`` up to date. :func:`metlog.capture` sets it.
+    _flush: Optional[Callable[[], None]] = None
+
     def __init__(self) -> None:
         self.datagrams: "List[bytes]" = []
 
@@ -37,15 +41,29 @@ class Captured:
         """A spawned worker inherits an empty one: a test's subclass may not be picklable."""
         return Captured, ()
 
+    def messages(self) -> List[Message]:
+        """The messages, in the order in which they were sent."""
+        return [message for datagram in self._flushed() for message in _decode.messages(datagram)]
+
+    def statsd_lines(self) -> List[str]:
+        """The statsd lines, such as ``logins:1|c``, in the order in which they were sent."""
+        return [line for datagram in self._flushed() for line in _decode.statsd_lines(datagram)]
+
     def clear(self) -> None:
         """Discards the captured datagrams."""
-        self.datagrams.clear()
+        self._flushed().clear()
+
+    def _flushed(self) -> List[bytes]:
+        if self._flush is not None:
+            self._flush()
+        return self.datagrams
 
 
 class Destination:
-    """``host:port``, ``[::1]:5565``, ``unix:/path``, ``jaeger:host:port`` (an agent, for spans), or a ``Captured``."""
+    """``host:port``, ``[::1]:5565``, ``unix:/path``, ``jaeger:host:port`` (an agent, for spans), ``stderr``, or a
+    ``Captured``."""
 
-    __slots__ = ("captured", "family", "framing", "host", "is_jaeger", "path", "port")
+    __slots__ = ("captured", "family", "framing", "host", "is_jaeger", "is_stderr", "path", "port")
 
     def __init__(self, where: Any, framing: Optional[str] = None, family: Optional[int] = None) -> None:
         """``framing`` is ``None`` for datagrams, "lines" or "lengths" for a statsd stream, or "either" to detect
@@ -56,6 +74,9 @@ class Destination:
         self.path: Optional[str] = None
         self.captured: Optional[Captured] = None
         self.is_jaeger = isinstance(where, str) and where.startswith("jaeger:")
+        self.is_stderr = where == "stderr"
+        if self.is_stderr:
+            return
         if self.is_jaeger:
             where = where[7:]
         if isinstance(where, Captured):
@@ -74,13 +95,18 @@ class Destination:
             raise _malformed(where)
 
 
+def is_socket(destination: Destination) -> bool:
+    """True if a listener receives the datagrams, and may miss some."""
+    return destination.captured is None and not destination.is_stderr
+
+
 def is_numeric_udp(destination: Destination) -> bool:
     """True if sending involves neither DNS nor a peer that can apply back pressure."""
     return destination.framing is None and destination.host is not None and _literal(destination.host) is not None
 
 
 def _malformed(where: Any) -> ValueError:
-    return ValueError(f"{where!r} is neither host:port nor unix:/path")
+    return ValueError(f"{where!r} is not host:port, unix:/path or stderr")
 
 
 def _port(text: str, where: Any) -> int:
@@ -210,6 +236,8 @@ class Outlet:
         if self.destination.captured is not None:
             self.destination.captured.datagrams.append(datagram)
             return True
+        if self.destination.is_stderr:
+            return _stderr.show(datagram)
         try:
             self._move_to_found()
             if not self._open():

@@ -21,7 +21,7 @@ from . import _lines, _messages, _native, _process, _switch, _tags, _wire, _work
 from ._config import Filters, Settings
 from ._frames import FRAME_OVERHEAD, Frames
 from ._moves import Moves
-from ._outlet import NEVER, Destination, Outlet, is_numeric_udp
+from ._outlet import NEVER, Destination, Outlet, is_numeric_udp, is_socket
 from ._statsd import Lines
 from ._stderr import complain, warn_of_drops
 from ._values import as_text
@@ -71,8 +71,13 @@ class Pipe:
         self.limit = settings.queue_messages if settings.destinations else 0
         #: The limit for the fast path of ``send``, which applies no filters.
         self.plain_limit = self.limit if settings.filters == Filters() else 0
+        shared = dict(pair for group in settings.fields.values() for pair in group)
+        #: The fields of the process.
+        self.shared = list(shared.items())
         #: See :func:`_messages.field_counts`.
-        self.field_counts = _messages.field_counts(settings.service_version)
+        self.field_counts = _messages.field_counts(self.shared)
+        #: A message with one of these keys replaces a field of the process.
+        self.shared_keys = frozenset((*settings.fields, *shared))
         #: 0 while statsd is off.
         self.values_limit = settings.queue_messages if settings.statsd_destination else 0
         self.name_max = settings.statsd_datagram_bytes if settings.statsd_destination else 0
@@ -103,10 +108,13 @@ class Pipe:
         self._first_sent_at = self._reported = 0
         self.refused = self.sequence = self.thread_restarts = 0
         room = self.datagrams.body_bytes_max
-        self.frames = Frames(settings, room, self._send_datagram, self._route, self.count_dropped)
+        no_fields = self.field_counts[0]
+        self.frames = Frames(settings, room, no_fields, self._send_datagram, self._route, self.count_dropped)
         #: Largest message body that fits a batch; negative if no destination takes messages.
         self.body_max = room - FRAME_OVERHEAD if self._outlets else -1
-        #: Likewise for a datagram of its own.
+        #: What the fields of the process leave of that for the fast path of ``send``.
+        self.plain_max = self.body_max - len(no_fields)
+        #: Largest message body that fits a datagram of its own.
         self.long_body_max = self.frames.long_room - FRAME_OVERHEAD if self._outlets else -1
         #: Bytes of long messages that were queued since the queue was last taken.
         self._long_bytes = 0
@@ -320,7 +328,7 @@ class Pipe:
         self.limit = self.plain_limit = self.values_limit = self.name_max = 0
         self.is_closed = True
         done = self._drain(seconds, True)
-        if done and self.sequence:
+        if done and self.sequence and any(is_socket(outlet.destination) for outlet in self._outlets):
             for pause in HEARTBEAT_PAUSES[1:_AFTER_TRAFFIC]:
                 _native.original("time", "sleep")(pause)
                 self._send_heartbeat()
@@ -457,7 +465,7 @@ class Pipe:
                 outlet.moves.sequence = self.sequence
 
     def _beat(self, is_asked: bool) -> None:
-        """Sends a heartbeat if one is due. Captured destinations get none."""
+        """Sends a heartbeat if one is due. Only sockets get them."""
         if not self.sequence:
             return
         now = time.monotonic()
@@ -481,7 +489,7 @@ class Pipe:
         report = (self._first_sent_at, *drops)
         datagram = self.datagrams.heartbeat(time.time_ns() // 1_000, self.sequence, self._reported, report=report)
         for outlet in self._outlets:
-            if outlet.destination.captured is None:
+            if is_socket(outlet.destination):
                 outlet.send(datagram)
 
     def _all_outlets(self) -> List[Outlet]:

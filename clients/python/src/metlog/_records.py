@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from typing import Any, Dict, List, Mapping, Optional, Tuple
 
-from . import _values, _wire
+from . import _scope, _values, _wire
 from ._client import Client
 
 SERVICE = "service.name"
@@ -39,7 +39,8 @@ def send(
     if not pipe.limit:
         return
     names = (_wire.name(_values.as_text(name)) for name in (type_name, logger))
-    room = pipe.long_body_max - _RESERVED_BYTES - sum(map(len, names)) - len(pipe.field_counts[0])
+    shared = sum(_size(key) + _size(value) for key, value in _scope.lacking(pipe.settings.fields))
+    room = pipe.long_body_max - _RESERVED_BYTES - sum(map(len, names)) - shared
     text, flat = _fit(_values.payload_text(payload), dict(_values.flat(fields)), room)
     client.message(text, type=type_name, logger=logger, severity=severity, fields=flat, timestamp=timestamp)
 

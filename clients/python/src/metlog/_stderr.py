@@ -1,10 +1,11 @@
-"""Reports the client's own errors."""
+"""Writes to stderr: the client's own errors, and what is sent to the destination ``stderr``."""
 
 from __future__ import annotations
 
 import sys
 import time
 
+from . import _decode, _native, _values, _wire
 from ._values import as_text
 
 _complained_at = 0.0
@@ -33,6 +34,21 @@ def warn_of_drops() -> None:
         "values or messages were dropped, and this warning is not repeated; `stats()` of the metlog client counts "
         "them, which for a statsd or DogStatsD facade is `client.metlog.stats()`"
     )
+
+
+def show(datagram: bytes) -> bool:
+    """Prints a datagram as lines of Metlog JSON. Returns False if stderr refused one.
+
+    Each line is one write to the descriptor, so that those of several workers do not mix."""
+    write = _native.original("os", "write")
+    try:
+        for record in _decode.metlog_json(datagram):
+            line = _wire.utf8(_values.payload_text(record) + "\n")
+            while line:
+                line = line[write(2, line) :]
+    except OSError:
+        return False
+    return True
 
 
 def _write(text: str) -> None:

@@ -1,9 +1,9 @@
-"""ASGI middleware that times, counts and traces requests.
+"""ASGI middleware that times, counts and traces requests, and opens a scope for each, for ``metlog.bind``.
 
 >>> application = metlog.asgi.Middleware(application)
 
 A request ends with the last chunk of its response, so background tasks are not timed. A cancelled or abandoned
-request has status 499. WebSocket scopes pass through. The client is flushed when the application shuts down.
+request has status 499. A WebSocket only gets a scope. The client is flushed when the application shuts down.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import sys
 from asyncio import CancelledError
 from typing import Any, Awaitable, Callable, MutableMapping, Optional
 
-from . import _frameworks, default
+from . import _frameworks, _scope, default
 from ._client import Client
 from ._requests import Measures
 from ._spans import current
@@ -42,12 +42,14 @@ class Middleware:
     ) -> None:
         """Serves one connection or request."""
         if scope["type"] != "http":
-            await self.app(scope, receive, self._flushing(send) if scope["type"] == "lifespan" else send)
+            await self._serve_other(scope, receive, send)
             return
         outer = current.get()
         request = _Request(self._measures, scope, receive, send)
         outer_findings = _frameworks.current.get()
         _frameworks.current.set(request.findings)
+        outer_scope = _scope.current.get()
+        _scope.current.set(_scope.async_request())
         try:
             await self.app(scope, request.receive, request.send)
         except BaseException as error:
@@ -62,6 +64,20 @@ class Middleware:
         finally:
             current.set(outer)
             _frameworks.current.set(outer_findings)
+            _scope.current.set(outer_scope)
+
+    async def _serve_other(
+        self, scope: Message, receive: Callable[[], Awaitable[Message]], send: Callable[[Message], Awaitable[None]]
+    ) -> None:
+        if scope["type"] == "lifespan":
+            await self.app(scope, receive, self._flushing(send))
+            return
+        outer_scope = _scope.current.get()
+        _scope.current.set(_scope.async_request())
+        try:
+            await self.app(scope, receive, send)
+        finally:
+            _scope.current.set(outer_scope)
 
     def _flushing(self, send: Callable[[Message], Awaitable[None]]) -> Callable[[Message], Awaitable[None]]:
         async def flush_and_send(message: Message) -> None:

@@ -1,4 +1,4 @@
-"""WSGI middleware that times, counts and traces requests.
+"""WSGI middleware that times, counts and traces requests, and opens a scope for each, for ``metlog.bind``.
 
 >>> application = metlog.wsgi.Middleware(application)
 
@@ -12,7 +12,7 @@ import contextvars
 import functools
 from typing import Any, Callable, Iterable, Iterator, Optional, cast
 
-from . import _frameworks, default
+from . import _frameworks, _scope, default
 from ._client import Client
 from ._requests import Measures
 from ._spans import Span
@@ -82,6 +82,7 @@ class _Request:
         self._began = measures.begin()
         #: The application runs in its own context, so spans left open across a yield do not leak into the server.
         self.inside = contextvars.copy_context()
+        self.inside.run(_scope.current.set, _scope.REQUEST)
         path = environ.get("PATH_INFO", "")
         if not path.isascii():
             # WSGI has bytes as Latin-1.

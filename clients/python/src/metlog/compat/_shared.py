@@ -31,9 +31,11 @@ def client(destination: Destination, datagram_bytes: int) -> Client:
             found = _clients.get(where)
             if found is None:
                 size = max(_wire.DATAGRAM_BYTES_MIN, min(datagram_bytes, _wire.DATAGRAM_BYTES_MAX))
-                timeouts = {key: text for key, text in _config.from_environment().items() if key in _config.TIMEOUTS}
-                config = {"destinations": [], "statsd_destination": destination, "statsd_datagram_bytes": size}
-                found = follower({**config, **timeouts})
+                environment = _config.from_environment()
+                timeouts = {key: text for key, text in environment.items() if key in _config.TIMEOUTS}
+                target = "stderr" if environment.get("destinations") == ["stderr"] else destination
+                config = {"statsd_destination": target, "statsd_datagram_bytes": size}
+                found = follower({"destinations": [], **config, **timeouts})
                 _clients[where] = found
     return found
 

@@ -8,7 +8,7 @@ import inspect
 import sys
 from typing import Any, FrozenSet, NamedTuple, Optional, Tuple
 
-from .. import _spans
+from .. import _scope, _spans
 from .._spans import Span
 from ..propagation import Context
 
@@ -112,11 +112,12 @@ def ids() -> "Tuple[Optional[Context], int]":
 class Serving:
     """The span of an incoming call, from its first byte to the end of the reply."""
 
-    __slots__ = ("_before", "_is_oneway", "_options", "_results", "_was", "method", "span")
+    __slots__ = ("_before", "_is_oneway", "_options", "_results", "_scope", "_was", "method", "span")
 
     def __init__(self, options: Options) -> None:
         self._options = options
         self._before = _spans.current.get()
+        self._scope = _scope.current.get()
         self._was = serving.get()
         self._is_oneway = False
         self._results: Any = None
@@ -126,6 +127,7 @@ class Serving:
     def begin(self, service: str, method: str, is_oneway: bool, context: Optional[Context], results: Any) -> None:
         """The head of the call was read. ``results`` gives the result class of a method, or ``None``."""
         options = self._options
+        _scope.current.set(_scope.REQUEST)
         if context is not None and context.is_valid and context.is_decided and not context.is_sampled:
             _spans.current.set(context)  # nothing of it is sent, but the ids go on
             return
@@ -160,6 +162,7 @@ class Serving:
             span.end()
         # A context that the handler left behind must not leak into the thread's next call.
         _spans.current.set(self._before)
+        _scope.current.set(self._scope)
         if self.method:
             serving.set(self._was)
 
