@@ -38,11 +38,11 @@ function launch(...command) {
 export class Server {
   /** Starts it as the demo is. */
   static startDemo(binary) {
-    return Server.startWith(binary, ["--demo"], "");
+    return Server.startWith(binary, ["--demo"], "", { hasReceivers: false });
   }
 
   /** Starts it with these flags, and with more lines at the end of its configuration. */
-  static async startWith(binary, flags, settings) {
+  static async startWith(binary, flags, settings, { hasReceivers = true } = {}) {
     const server = new Server();
     server.binary = binary;
     server.folder = mkdtempSync(join(tmpdir(), "metlog-page-"));
@@ -50,7 +50,7 @@ export class Server {
     mkdirSync(server.reports);
     const config = join(server.folder, "metlog.toml");
     writeFileSync(config, `${LISTENER}[query]\ntime_max = "2m"\n[statsd]\nflush_interval = "1s"\n[sink.parquet]\nroll_after = "5s"\n[web]\nreports = "${server.reports}"\n`);
-    appendFileSync(config, await server.startReceivers() + settings);
+    appendFileSync(config, (hasReceivers ? await server.startReceivers() : "") + settings);
     const any = "127.0.0.1:0";
     server.process = launch(binary, ["up", ...flags, "--config", config, "--data", join(server.folder, "data"), "--http", any, "--metlog", any, "--statsd", any], { cwd: server.folder, stdio: ["ignore", "pipe", "inherit"] });
     let text = "";
@@ -64,13 +64,12 @@ export class Server {
     return server;
   }
 
-  /** Starts it without the demo's reports and alert, so that each test finds only its own. */
+  /** Starts it without the demo's reports, so that each test finds only its own. With receivers, the demo saves no alert. */
   static async start(binary) {
-    const server = await Server.startDemo(binary);
+    const server = await Server.startWith(binary, ["--demo"], "");
     rmSync(join(server.folder, "data/warehouse/saved"), { recursive: true });
     await server.sendHostile();
     await server.until("the hostile messages", async () => (await server.sql("select count(*) as n from messages where payload like '%hacked%'"))[0].n > 0);
-    await server.until("the demo's alert is gone", async () => (await (await fetch(`${server.base}/api/alerts`)).json()).rules.length === 0);
     return server;
   }
 

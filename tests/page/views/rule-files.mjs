@@ -21,6 +21,7 @@ export default async function ruleFiles(browser) {
   await page.locator("#rule-files").setInputFiles(files);
   await page.waitForFunction(() => document.querySelector("textarea[name=rules]").value !== "");
   await browser.judge(page, "import-rules");
+  await page.getByLabel(/^Notify/).selectOption("chat");
   await press("Import");
   check(await page.locator("#imported .badge").allTextContents().then(String) === "saved,skipped", "both files are read");
   await browser.judge(page, "imported-rules");

@@ -42,6 +42,7 @@ async function fromMessages(browser, server) {
   await page.locator("summary:text-is('Alert')").click();
   await field(page, "alert.comparison").selectOption("<");
   await field(page, "alert.threshold").fill("1");
+  await field(page, "alert.receiver").selectOption("chat");
   await submit(page, button(page, "Preview"));
   check(/1 alert.*worst value is 0\./.test(await page.locator("#alert-preview").textContent()), "silence is below the threshold");
   const address = await save(page, "Silence");

@@ -19,7 +19,7 @@ export default async function silences(browser, server) {
   check(await page.getByLabel("By", { exact: true }).inputValue() === "service", "the example needs no SQL");
   await follow(page, page.getByRole("link", { name: "write SQL or PromQL" }));
   await page.locator("#alert-preview .badge").waitFor();
-  check(await page.getByLabel(/^Notify/).locator("option").allTextContents().then(String) === "nobody,chat,pager", "receivers are chosen by name");
+  check(await page.getByLabel(/^Notify/).locator("option").allTextContents().then(String) === "choose a receiver,chat,pager", "receivers are chosen by name");
   await page.getByLabel("Title").fill("Queue length");
   await page.getByLabel(/^Notify/).selectOption("chat");
   await browser.judge(page, "new-alert");
