@@ -148,6 +148,8 @@ pub struct Engine {
     /// Whether queries start with the plan that spills to disk, without trying the in-memory plan first.
     prefers_spilling: bool,
     as_of: Option<AsOf>,
+    /// See [`crate::Query::of_period`].
+    period_start: Option<i64>,
     /// Set for the queries of a [`crate::Round`], such as those of one web page. Queries with the same number share
     /// their listings of the store.
     basis_number: Option<u64>,
@@ -201,6 +203,7 @@ impl Engine {
             is_for_influxdb: false,
             prefers_spilling: false,
             as_of: None,
+            period_start: None,
             basis_number: None,
         })
     }
@@ -260,6 +263,11 @@ impl Engine {
     /// Returns a copy of the engine whose queries run as of a past moment, or share the listings of an earlier query.
     pub(crate) fn at(&self, as_of: Option<AsOf>, basis_number: Option<u64>) -> Engine {
         Engine { as_of, basis_number, ..self.clone() }
+    }
+
+    /// Makes queries fail if rows from this time on have expired that they would read.
+    pub(crate) fn with_period_start(self, period_start: Option<i64>) -> Engine {
+        Engine { period_start, ..self }
     }
 
     /// Returns a number that only queries of one [`crate::Round`] have in common, and `None` outside a round.

@@ -29,8 +29,8 @@ use crate::plan::distribution::{Attempt, Distribution, LocalPasses, Terms};
 use crate::plan::failed_cast::RowSearch;
 use crate::plan::steps::Sharing;
 use crate::plan::workarounds::physical::joins::HeldSides;
-use crate::plan::{explain, gauges, guards, iox, passes, steps, workarounds};
-use crate::plan::{newest_first, orderings, rollups, single_stage, spilling, window_batches, window_memory};
+use crate::plan::{expired, explain, gauges, guards, iox, passes, steps, workarounds};
+use crate::plan::{newest_first, orderings, rollups, shifts, single_stage, spilling, window_batches, window_memory};
 use crate::scan::objects::estimate::HasJoin;
 use crate::scan::snapshot::{Snapshot, Sources};
 use crate::scan::spans;
@@ -318,6 +318,7 @@ impl Run {
             }
         }
         sources.narrow_to(&plans, &state)?;
+        let reads = if self.engine.period_start.is_some() { expired::reads(&plans)? } else { Vec::new() };
         // With shared steps or a union, one part of the plan may return rows before another part fails. A query cannot
         // restart once it has returned rows, so the first rows of such a plan are delayed.
         let may_fail_late = !steps.is_empty() || spilling::may_fail_late(&plans[0]);
@@ -325,6 +326,10 @@ impl Run {
             step.set_rows(self.physical_plan(plan, &logical, &mut state, sources).await?);
         }
         let plan = self.physical_plan(plans.remove(0), &logical, &mut state, sources).await?;
+        // A compactor notes what it will delete before it does. So the notes are read after planning has listed the rows.
+        if let Some(start) = self.engine.period_start.filter(|_| !reads.is_empty()) {
+            expired::check(&sources.kept(), &reads, start).await?;
+        }
         let context = self.context(&state)?;
         let rows = self.execute(plan, Arc::clone(&context))?;
         let rows = if may_fail_late { held_back(rows) } else { rows };
@@ -368,7 +373,7 @@ impl Run {
         let optimized = gauges::apply(optimized, state, sources, engine.config.idle_after)?;
         let optimized = rollups::apply(optimized, state, sources, permissions)?;
         let optimized = rollups::counts::apply(optimized, state, sources).await?;
-        let optimized = guards::apply(optimized, state)?;
+        let optimized = shifts::apply(guards::apply(optimized, state)?)?;
         workarounds::after_optimizing(&optimized, state.config_mut().options_mut());
         if spilling::has_join(&optimized) {
             let newest_first = newest_first::sorted_table(&optimized);

@@ -52,6 +52,7 @@ pub(crate) mod daily;
 pub(crate) mod footers;
 pub(crate) mod forward;
 pub(crate) mod hot;
+pub(crate) mod kept;
 pub(crate) mod listed;
 pub(crate) mod lookback;
 pub(crate) mod map_values;

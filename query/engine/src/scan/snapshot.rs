@@ -19,13 +19,14 @@ use crate::error::HotError;
 use crate::permissions::Permissions;
 use crate::scan::hot::plan::HotReader;
 use crate::scan::hot::{Source, keys};
+use crate::scan::kept::KeptTables;
 use crate::scan::listed::Listed;
 use crate::scan::peers::plan::PeerReader;
 use crate::scan::peers::{Peers, SENDERS, latest_time};
 use crate::scan::restricted::Filtered;
 use crate::scan::status_tables::{GONE_HOSTS, LISTENERS, StatusTable};
 use crate::scan::store::listings::Progress;
-use crate::scan::store::{Gaps, QueryStore};
+use crate::scan::store::{Bounded, Gaps, QueryStore};
 use crate::scan::table::FactTable;
 use crate::scan::trace_summaries::Summaries;
 use crate::scan::warehouse::Warehouse;
@@ -39,6 +40,7 @@ use datafusion::common::plan_err;
 use datafusion::error::Result;
 use datafusion::logical_expr::LogicalPlan;
 use futures::future::{OptionFuture, join};
+use metlog_kept::Kept;
 use metlog_model::status::SenderRow;
 use metlog_model::table::Table;
 use metlog_model::trace_summary;
@@ -55,7 +57,7 @@ pub const SCHEMA: &str = "public";
 pub const SERIES: &str = "metric_series";
 /// The tables for looking up which series exist. In each pair, the first table is a cheaper version of the second.
 /// Queries can use these tables by name, but lists of tables do not show them.
-const SERIES_OF: [(&str, &str); 2] = [(SERIES, "metrics"), ("sample_series", "samples")];
+pub(crate) const SERIES_OF: [(&str, &str); 2] = [(SERIES, "metrics"), ("sample_series", "samples")];
 
 /// Where the tables of one query get their rows: the warehouse, the local listener and the peers.
 pub(crate) struct Sources {
@@ -144,6 +146,11 @@ impl Sources {
         Filtered::wrap(table, Arc::new(FactTable::new(table, Arc::clone(self))), &self.permissions)
     }
 
+    /// Returns the warehouse's kept tables, which are read with the query's timeouts.
+    pub(crate) fn kept(&self) -> Kept {
+        Kept::new(Arc::new(Bounded::new(Arc::clone(&self.store))), self.store.shared.prefix.clone(), None)
+    }
+
     /// Returns the keys of `fields` that the query reads, or `None` if the query may need all keys.
     pub(crate) fn keys(&self) -> Option<&BTreeSet<String>> {
         self.keys.get()
@@ -228,6 +235,8 @@ impl Snapshot {
         let tables = Table::ALL.into_iter().filter_map(seen).chain(summaries).collect();
         let catalog = MemoryCatalogProvider::new();
         catalog.register_schema(SCHEMA, Arc::new(Snapshot { tables, sources: Arc::clone(sources) }))?;
+        let kept = KeptTables::new(sources.kept(), sources.permissions().clone(), sources.gaps().clone());
+        catalog.register_schema(metlog_kept::SCHEMA, Arc::new(kept))?;
         let catalogs = MemoryCatalogProviderList::new();
         catalogs.register_catalog(CATALOG.to_owned(), Arc::new(catalog));
         Ok(Arc::new(catalogs))

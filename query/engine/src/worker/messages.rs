@@ -23,6 +23,7 @@ use arrow::ipc::writer::StreamWriter;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::ffi::OsString;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -111,6 +112,8 @@ pub struct Query {
     /// and the settings on which all processes of that query must agree.
     pub(crate) loan: Option<(String, Terms)>,
     pub(crate) as_of: Option<AsOf>,
+    /// If set, the query fails if rows from this time on have expired that it would read.
+    pub(crate) period_start: Option<i64>,
     pub(crate) frame: TimeFrame,
     /// Set if the query is in a [`super::Round`]. The basis stays in the server, and the worker gets only
     /// `basis_number`.
@@ -144,6 +147,7 @@ impl Query {
             spans: None,
             loan: None,
             as_of: None,
+            period_start: None,
             frame: TimeFrame::default(),
             basis: None,
             basis_number: None,
@@ -191,6 +195,12 @@ impl Query {
     /// Sets the time range and zone that the query passes on to the reports that it reads.
     pub fn with_frame(self, frame: TimeFrame) -> Query {
         Query { frame, ..self }
+    }
+
+    /// Makes a query in SQL [fail](crate::is_expired) if retention or the size cap may have deleted rows of this period,
+    /// in µs, that it would read.
+    pub fn of_period(self, period: Range<i64>) -> Query {
+        Query { period_start: Some(period.start), ..self }
     }
 
     pub(super) fn on_basis(self, basis: Arc<SharedBasis>) -> Query {

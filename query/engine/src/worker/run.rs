@@ -200,7 +200,10 @@ async fn run(
     query: Query,
     line: &Arc<Channel>,
 ) -> (Result<Option<Scanned>, Error>, bool) {
-    let engine = engine.at(query.as_of, query.basis_number).with_frame(query.frame.clone());
+    let engine = engine
+        .at(query.as_of, query.basis_number)
+        .with_period_start(query.period_start)
+        .with_frame(query.frame.clone());
     let engine = if query.is_for_influxdb { engine.for_influxdb() } else { engine };
     let engine = if query.prefers_spilling { engine.spilling() } else { engine };
     let engine = if query.is_alone { engine.with_cluster(None) } else { engine };

@@ -331,7 +331,7 @@ async fn cold(
 }
 
 /// Yields `batch` in slices of at most `rows_max` rows.
-pub(super) fn slices(batch: RecordBatch, rows_max: usize) -> impl Stream<Item = Result<RecordBatch>> {
+pub(crate) fn slices(batch: RecordBatch, rows_max: usize) -> impl Stream<Item = Result<RecordBatch>> {
     let starts = (0..batch.num_rows()).step_by(rows_max);
     stream::iter(starts).map(move |start| Ok(batch.slice(start, rows_max.min(batch.num_rows() - start))))
 }
