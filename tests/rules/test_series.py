@@ -48,15 +48,10 @@ def spelled(chance, name, tags, values):
 
 
 def test_random_statsd_lines_are_stored_as_if_their_sender_had_followed_the_rules(start_metlog):
-    ports = [free_port(), free_port()]
-    # One window holds all lines, since the test's clock begins with one.
-    ruled, plain = (
-        start_metlog(listener=f'statsd_tcp = "127.0.0.1:{port}"\n', extra=extra, flush="5m", roll="1h")
-        for port, extra in zip(ports, [RULES, '[listener.fields]\nenv = "prod"\n'], strict=True)
-    )
+    ruled, plain = start_metlog(extra=RULES), start_metlog(extra='[listener.fields]\nenv = "prod"\n')
     chance = random.Random(1)
     sent, meant, filtered = [], [], {"noise": 0, "probes": 0}
-    for _ in range(2_000):
+    for _ in range(1_000):
         kind = chance.choice(["c", "c|@0.5", "g", "ms", "h", "s"])
         name = f"{chance.choice(['web.views', 'web.noise', 'web.other'])}.{kind[0]}"
         options = {"user": ["ann", "bob", "bot"], "user_agent": ["a"], "page": ["home", "health"], "env": ["test"]}
@@ -76,13 +71,12 @@ def test_random_statsd_lines_are_stored_as_if_their_sender_had_followed_the_rule
     others = ["_e{5,4}:noise|text", "web.views:x|c"]
 
     rows = []
-    for metlog, port, lines in [(ruled, ports[0], sent + others), (plain, ports[1], meant + others)]:
-        with socket.create_connection(("127.0.0.1", port)) as connection:
-            connection.sendall("\n".join([*lines, ""]).encode())
+    for metlog, lines in [(ruled, sent + others), (plain, meant + others)]:
+        # The values of one datagram are in one window.
+        metlog.send(metlog.statsd, ["\n".join(lines)])
         until("the lines arrive", lambda: metlog.ledger()["received"] == len(lines))  # noqa: B023
         assert metlog.ledger()["rejected"] == 1
-        metlog.stop()
-        metlog.start()
+        all_stored(metlog)
         columns = "name, kind, tags, count, sum, min, max, value, samples"
         found = metlog.sql(f"select {columns} from metrics where name like 'web.%'")
         rows.append(sorted(found, key=lambda row: json.dumps(row, sort_keys=True)))

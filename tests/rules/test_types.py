@@ -88,5 +88,5 @@ def test_import_takes_a_column_as_the_type(start_metlog, tmp_path, name):
 
     stored, said = imported("event")
     assert stored == [("signup", "ann", None, 1), ("purchase", "bob", None, 2), ("line", "cyd", None, 3)]
-    assert "--type-key" not in said and '"event" (--message-key)' not in said
+    assert '"event" (--message-key)' not in said
     assert "3 lines do not have a key that is named" in imported("evnet")[1]

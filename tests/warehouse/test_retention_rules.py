@@ -47,10 +47,12 @@ def ago(days):
     return clock.utc() - datetime.timedelta(days=days)
 
 
-def start(start_metlog, extra=""):
+def start(start_metlog, extra="", **options):
     """Returns a server, and a function that posts JSON to its intake and waits until the rows are stored."""
     ports = {"http": free_port(), "otlp_http": free_port()}
-    metlog = start_metlog(listener="".join(f'{key} = "127.0.0.1:{at}"\n' for key, at in ports.items()), extra=extra)
+    metlog = start_metlog(
+        listener="".join(f'{key} = "127.0.0.1:{at}"\n' for key, at in ports.items()), extra=extra, **options
+    )
 
     def post(path, body):
         port = ports["http" if path.startswith("/api") else "otlp_http"]
@@ -225,21 +227,60 @@ def test_random_rules_decide_before_the_keys_and_a_dry_run_counts_their_rows(bin
 
 def test_check_prints_the_order_and_a_dry_run_points_at_a_rule_without_rows(binary, stored, tmp_path):
     text = '[warehouse]\nretention.messages = "10d"\nlogger_retention.debug = "20d"\n'
-    copy = Copy(binary, stored, tmp_path, text + rule("messages", "type=oder", 2555))
+    copy = Copy(binary, stored, tmp_path, text + rule("messages", "type=refund", 2555))
     assert re.findall(r"  retention +(.*)", copy.run("check")) == [
-        "messages where type=oder: keep 2555d",
+        "messages where type=refund: keep 2555d",
         "messages where logger=debug: keep 20d",
         "messages where service=debug: keep 20d",
         "other messages: keep 10d",
         "spans where service=debug: keep 20d",
         "other spans: keep forever",
     ]
-    assert "type=oder: keep 2555d: 0 rows, 0 expired; is it misspelt" in copy.run("compact", "--dry-run")
+    assert "type=refund: keep 2555d: 0 rows, 0 expired; is it misspelt" in copy.run("compact", "--dry-run")
     assert copy.rows() == ROWS
 
 
+@pytest.mark.parametrize(
+    ("where", "days", "similar"),
+    [("type=oder", 20, "order"), ("type!=Order", 2, "order"), ("service=shpo", 20, "shop")],
+)
+def test_a_misspelt_name_costs_no_row_until_it_is_in_quotes(binary, stored, tmp_path, where, days, similar):
+    copy = Copy(binary, stored, tmp_path, '[warehouse]\nretention.messages = "10d"\n' + rule("messages", where, days))
+    done = subprocess.run([binary, "compact", "--config", copy.config], capture_output=True, text=True, check=False)
+    assert done.returncode == 1 and f'which no stored row has, while they have "{similar}"' in done.stderr, done.stderr
+    # An hour that is older than every time goes, however the rule is spelled.
+    assert copy.rows() == [row for row in ROWS if row.table == "spans" or row.age < max(days, 10)]
+
+    copy.config.write_text(copy.config.read_text().replace(where, re.sub("=(.*)", r'="\1"', where)))
+    copy.run("compact")
+    assert copy.rows() == [row for row in ROWS if row.table == "spans" or row.age < min(days, 10)]
+
+
+def test_a_similar_name_stops_nothing_once_a_row_has_the_rule_s_own(start_metlog):
+    metlog, post = start(
+        start_metlog, otlp_points.NO_COMPACTOR + 'retention.messages = "2d"\n' + rule("messages", "type=order", 900)
+    )
+    # The older row stays in the unknown partition.
+    post("/api/messages", [{"type": "orders", "timestamp": ago(days).isoformat()} for days in (3, 800)])
+    metlog.stop()
+    done = subprocess.run(
+        [metlog.binary, "compact", "--config", metlog.config], capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 1 and "`type=order`, which no stored row has" in done.stderr, done.stderr
+    metlog.start()
+    assert metlog.one("select count(*) from messages") == 2
+
+    post("/api/messages", {"type": "order"})
+    metlog.stop()
+    run(metlog.binary, "compact", "--config", metlog.config)
+    metlog.start()
+    assert metlog.sql("select type from messages") == [{"type": "order"}]
+
+
 def test_indexes_rollups_and_other_engines_follow_a_rule_that_a_reload_adds(start_metlog):
-    metlog, post = start(start_metlog, '[warehouse]\ninterval = "200ms"\n')
+    metlog, post = start(
+        start_metlog, '[warehouse]\ninterval = "200ms"\n', environment={"METLOG_LOG": "warn,metlog=info"}
+    )
     # Six busy hours of one day, so that they get search indexes, rollups and daily objects.
     day = ago(6).replace(hour=1, minute=0, second=0, microsecond=0)
     times = [day + datetime.timedelta(seconds=10 * step + 5) for step in range(6 * 360)]
@@ -293,8 +334,11 @@ def test_indexes_rollups_and_other_engines_follow_a_rule_that_a_reload_adds(star
     count = len(times)
     assert answers() == [{"view": count, "order": count}, [count, count], {"views": count, "orders": count}]
     assert "lacks the key" in reload(metlog, new=rule("messages", "fields.plan!=pro", 2), code=2)
-    reload(metlog, "fields.plan!=pro", "type=view")
-    reload(metlog, new=rule("metrics", "name=views", 2))
+    reload(
+        metlog,
+        rule("messages", "fields.plan!=pro", 2),
+        rule("messages", "type=view", 2) + rule("metrics", "name=views", 2),
+    )
     expected = [{"order": count}, [0, count], {"orders": count}]
 
     def has_expired():

@@ -73,11 +73,11 @@ fn passes(column: &Column, test: &Test, batch: &RecordBatch, services: &Rules) -
     }
 }
 
-fn stored<'b>(batch: &'b RecordBatch, name: &str) -> Result<&'b ArrayRef, ArrowError> {
+pub(super) fn stored<'b>(batch: &'b RecordBatch, name: &str) -> Result<&'b ArrayRef, ArrowError> {
     batch.column_by_name(name).ok_or_else(|| ArrowError::SchemaError(format!("these rows have no column `{name}`")))
 }
 
-fn derived(column: &Column, batch: &RecordBatch, services: &Rules) -> Result<ArrayRef, ArrowError> {
+pub(super) fn derived(column: &Column, batch: &RecordBatch, services: &Rules) -> Result<ArrayRef, ArrowError> {
     if column.name == EXCEPTION || column.name == EXCEPTION_ID {
         let describe = if column.name == EXCEPTION { exception::of_messages } else { exception::ids };
         let payloads = texts(column, stored(batch, "payload")?)?;
@@ -144,7 +144,7 @@ fn extracted(column: &Column, batch: &RecordBatch, field: &ArrayRef) -> Result<A
     Ok(Arc::new(values.collect::<StringArray>()))
 }
 
-fn texts<'a>(column: &Column, array: &'a ArrayRef) -> Result<&'a StringArray, ArrowError> {
+pub(super) fn texts<'a>(column: &Column, array: &'a ArrayRef) -> Result<&'a StringArray, ArrowError> {
     array.as_string_opt::<i32>().ok_or_else(|| other_type(column))
 }
 

@@ -52,6 +52,7 @@ pub mod row;
 pub mod series;
 pub mod service;
 mod short_name;
+pub mod spelling;
 mod sql;
 mod strict;
 #[cfg(test)]

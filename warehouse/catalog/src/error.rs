@@ -46,6 +46,19 @@ pub enum Error {
     /// input's rows.
     #[error("{0} cannot be read, so its copy stays and no row of its hour is removed; run `metlog verify --repair`")]
     OnlyInCopy(String),
+    /// Rows have expired only because a retention rule seems to have a misspelt name, and are kept.
+    #[error(
+        "expired rows are kept, because a retention rule has `{term}`, which no stored row has, while they have \
+         {similar:?}: correct the rule, or write {quoted} in quotes if that is meant"
+    )]
+    MisspeltRule {
+        /// The term with the name.
+        term: String,
+        /// The name in quotes.
+        quoted: String,
+        /// The name that the rows have.
+        similar: String,
+    },
     /// The system refused to start a thread.
     #[error("cannot start a thread for merging; raise `warehouse.memory`, or lower `warehouse.workers`")]
     Thread(#[source] std::io::Error),

@@ -1,8 +1,8 @@
 //! The [`Context`] that all components of a compactor share: the store, the codec, the clock, the settings and the
 //! limits.
 //!
-//! A context remembers nothing about the warehouse's contents, except which objects the store refuses to deliver. This
-//! module also has the reads and checks that several components need.
+//! A context remembers nothing about the warehouse's contents, except which objects the store refuses to deliver, and
+//! which names of retention rules occur. This module also has the reads and checks that several components need.
 use super::clock::Clock;
 use super::covered_since;
 use super::policy;
@@ -10,6 +10,7 @@ use super::refusals::Refusals;
 use super::report::Report;
 use super::retention::RetentionRule;
 use super::settings::{Cutoffs, Mode, Settings, micros};
+use super::spelling::SearchedNames;
 use crate::catalog::{self, Cover, HourState, Manifest, Versions};
 use crate::codec::{self, Codec, RowFilter, is_joined};
 use crate::error::{Error, Result};
@@ -59,6 +60,7 @@ pub(crate) struct Context {
     /// The warehouse's URL, if tables are exported.
     pub(super) export_url: Option<String>,
     pub(super) refusals: Refusals,
+    pub(super) searched_names: SearchedNames,
     /// True while a pass is repeated because a write has failed for lack of space.
     pub(super) has_run_full: bool,
     pub(crate) codec: Arc<dyn Codec>,
@@ -114,6 +116,7 @@ impl Context {
             covered_since: None,
             export_url: None,
             refusals: Refusals::default(),
+            searched_names: SearchedNames::default(),
             has_run_full: false,
             reads_footers: true,
             clock: Clock::system(),

@@ -56,6 +56,7 @@ mod room;
 mod settings;
 mod shards;
 mod soundness;
+mod spelling;
 mod traces;
 mod verify;
 mod work;

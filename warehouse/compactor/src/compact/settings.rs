@@ -187,9 +187,9 @@ impl Cutoffs {
         (due.contains(&true) || !shorter.is_empty()).then(|| crc32c::crc32c(rules.as_bytes()))
     }
 
-    /// Returns the table's rules, in their order.
-    pub(super) fn each_rule(&self) -> impl Iterator<Item = &RetentionRule> {
-        self.rules.iter().map(|(rule, _)| rule)
+    /// Returns the table's rules in their order, each with its cutoff.
+    pub(super) fn of_rules(&self) -> &[(RetentionRule, i64)] {
+        &self.rules
     }
 
     /// Returns what decides about each row.

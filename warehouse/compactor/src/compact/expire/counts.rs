@@ -1,9 +1,10 @@
 //! Counts the rows of each retention rule, for a dry run and for the log. A filter that selects too much or too little
 //! shows in these numbers.
-use crate::codec::RowFilter;
+use crate::codec::{RowFilter, times};
 use crate::compact::Compactor;
 use crate::compact::retention::RetentionRule;
 use crate::compact::settings::Cutoffs;
+use crate::compact::spelling::Doubts;
 use crate::error::Result;
 use crate::layout;
 use arrow::array::{BooleanArray, RecordBatch};
@@ -24,22 +25,25 @@ pub struct RuleCount {
     pub expired: u64,
 }
 
-/// Matches the expired rows, and counts all rows that it sees.
-pub(super) struct Counting<'c> {
+/// Matches the expired rows. It counts all rows that it sees, and inspects them for misspelt rules.
+pub(in crate::compact) struct Counting<'c> {
+    table: Table,
+    pub(in crate::compact) doubts: Doubts,
     cutoffs: &'c Cutoffs,
     /// One for each rule, and a last one for all other rows.
     counts: RefCell<Vec<RuleCount>>,
 }
 
 impl Counting<'_> {
-    pub(super) fn new(cutoffs: &Cutoffs) -> Counting<'_> {
-        let rules = cutoffs.each_rule().cloned().map(Some).chain([None]);
-        Counting { cutoffs, counts: RefCell::new(rules.map(|rule| RuleCount { rule, rows: 0, expired: 0 }).collect()) }
+    pub(in crate::compact) fn new(table: Table, cutoffs: &Cutoffs) -> Counting<'_> {
+        let rules = cutoffs.of_rules().iter().map(|(rule, _)| Some(rule.clone())).chain([None]);
+        let counts = RefCell::new(rules.map(|rule| RuleCount { rule, rows: 0, expired: 0 }).collect());
+        Counting { table, doubts: Doubts::new(cutoffs), cutoffs, counts }
     }
 
     /// Logs how many rows of an hour are about to be removed, and why.
-    pub(super) fn log(&self, table: Table, hour: Hour) {
-        let directory = layout::directory(table.name(), hour);
+    pub(super) fn log(&self, hour: Hour) {
+        let directory = layout::directory(self.table.name(), hour);
         for RuleCount { rule, expired, .. } in self.counts.borrow().iter().filter(|count| count.expired > 0) {
             match rule {
                 Some(rule) => {
@@ -54,6 +58,7 @@ impl Counting<'_> {
 impl RowFilter for Counting<'_> {
     fn matches(&self, rows: &RecordBatch) -> std::result::Result<BooleanArray, ArrowError> {
         let decisions = self.cutoffs.decide(rows)?;
+        self.doubts.inspect(rows, times(self.table, rows)?, &decisions)?;
 
         let mut counts = self.counts.borrow_mut();
         let others = counts.len() - 1;
@@ -75,7 +80,7 @@ impl Compactor {
     #[boxed(?Send)]
     pub async fn count_by_rule(&mut self, table: Table) -> Result<Vec<RuleCount>> {
         let cutoffs = self.context.cutoffs(table, 0);
-        let counting = Counting::new(&cutoffs);
+        let counting = Counting::new(table, &cutoffs);
         self.count(table, &counting).await?;
         Ok(counting.counts.into_inner())
     }

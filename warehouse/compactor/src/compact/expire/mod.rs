@@ -103,11 +103,15 @@ impl Expirer<'_> {
         let resolver = Resolver { storage: &context.storage, table, hot: None };
         let visible = resolver.resolve(manifest, hour, objects, |_| true)?.into_iter().map(|it| it.meta).collect();
         let recording = Recording { filter, hashes: Default::default() };
-        let counting = Counting::new(cutoffs);
+        let counting = Counting::new(table, cutoffs);
         // An erasure records the hashes of the rows that it removes, so that the rows are recognised if a restore
         // brings them back. Retention needs no such record, because restored rows simply expire again.
         let counted: &dyn RowFilter = if task.erase.is_some() { &recording } else { &counting };
         let matching = context.find_matching(table, visible, counted, self.report).await?;
+        if let Some(objection) = counting.doubts.objection(context, table).await? {
+            self.report.note_once(table, Day::from(hour), objection);
+            return Ok(Due::Nothing);
+        }
         let checker = CopyChecker { context, table, cutoffs, skipped: self.skipped };
         let state = manifest.hour_mut(hour);
         if checker.drop_unreadable_copies(state, hour, objects, self.report).await? {
@@ -130,7 +134,7 @@ impl Expirer<'_> {
             let metas = matching.into_iter().map(|(meta, _)| meta).collect();
             note_traces(context, table, hour.into(), metas, filter, self.report).await?;
         } else if task.mode != Mode::DryRun {
-            counting.log(table, hour);
+            counting.log(hour);
         }
         Ok(Due::Rows(inputs))
     }

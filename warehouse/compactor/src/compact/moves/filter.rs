@@ -8,6 +8,7 @@ use super::{CONFLICTS_MAX, Extent, Mover, Source};
 use crate::catalog::{Manifest, Move};
 use crate::codec::{Rewritten, RowFilter};
 use crate::compact::context::download_each;
+use crate::compact::expire::counts::Counting;
 use crate::compact::integrity::history::note_erased;
 use crate::compact::integrity::rows::Recording;
 use crate::compact::integrity::unpartitioned::load_unpartitioned;
@@ -106,7 +107,9 @@ impl Mover<'_> {
         let context = self.context;
         let filter = task.erase.unwrap_or(&task.cutoffs);
         let recording = Recording { filter, hashes: Default::default() };
-        let counted: &dyn RowFilter = if task.erase.is_some() { &recording } else { filter };
+        let Some(table) = objects.first().map(|object| object.path.table) else { return Ok(Batch::default()) };
+        let counting = Counting::new(table, &task.cutoffs);
+        let counted: &dyn RowFilter = if task.erase.is_some() { &recording } else { &counting };
         let mut batch = Batch::default();
         let mut total = 0;
         let metas = objects.iter().map(|object| object.meta.clone()).collect();
@@ -115,7 +118,6 @@ impl Mover<'_> {
             && let Some(((meta, bytes), listed)) = downloads.next().await
         {
             self.lease.renew(&context.storage, context.clock.unchecked()).await?;
-            let table = listed.path.table;
             let count = bytes.and_then(|bytes| Ok((context.codec.count(table, bytes.clone(), counted)?, bytes)));
             let Some((erased_rows @ 1.., bytes)) = context.skip_unreadable(&meta, count, report)? else {
                 finished.insert(listed.path);
@@ -126,6 +128,9 @@ impl Mover<'_> {
             batch.erased_rows += erased_rows;
             batch.emptied += u64::from(rows == 0);
             batch.sources.push(Source { listed, days: count_by_day(context, table, object.clone())?, bytes: object });
+        }
+        if let Some(objection) = counting.doubts.objection(context, table).await? {
+            return Err(objection);
         }
         batch.hashes = recording.hashes.into_inner();
         Ok(batch)
