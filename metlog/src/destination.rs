@@ -1,14 +1,16 @@
-//! Where datagrams go: an address from a configuration, or the capturing and discarding destinations for tests.
+//! Where datagrams go: an address from a configuration, stderr, or the capturing and discarding destinations for tests.
 use crate::capture::Captured;
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// A place that datagrams are sent to: UDP over IPv4 or IPv6, a Unix datagram socket, or, for tests, memory
-/// or nowhere.
+/// A place that datagrams are sent to: UDP over IPv4 or IPv6, a Unix datagram socket, stderr, or, for tests,
+/// memory or nowhere.
 ///
-/// As text, a destination is `host:port`, `[::1]:5565` or `unix:/path`. A host name is resolved by the sender thread,
-/// so callers never wait for DNS. A name's IPv6 addresses are used only if there is no route to an IPv4 address.
+/// As text, a destination is `host:port`, `[::1]:5565`, `unix:/path` or `stderr`. A host name is resolved by the sender
+/// thread, so callers never wait for DNS. A name's IPv6 addresses are used only if there is no route to an IPv4 address.
+///
+/// `stderr` gets each message as a line of Metlog JSON. If it is the only destination, it also gets the statsd values.
 #[derive(Debug, Clone)]
 pub struct Destination(pub(crate) Target);
 
@@ -20,6 +22,7 @@ pub(crate) enum Target {
     },
     #[cfg_attr(not(unix), allow(dead_code, reason = "such a destination is rejected"))]
     Unix(PathBuf),
+    Stderr,
     Capture(Captured),
     Noop,
     /// Text that is not a valid destination. The error is reported when the client is created.
@@ -27,7 +30,8 @@ pub(crate) enum Target {
 }
 
 impl Destination {
-    /// A destination for tests, and the [`Captured`] that collects what is sent there.
+    /// A destination for tests, and the [`Captured`] that collects what is sent there. As the first destination, it
+    /// also gets the statsd values, unless they have one of their own.
     pub fn capture() -> (Destination, Captured) {
         let captured = Captured::default();
         (Destination(Target::Capture(captured.clone())), captured)
@@ -43,6 +47,11 @@ impl Destination {
         Destination(Target::Unix(path.into()))
     }
 
+    /// True if a listener receives the datagrams, and may miss some.
+    pub(crate) fn is_socket(&self) -> bool {
+        matches!(self.0, Target::Udp { .. } | Target::Unix(_))
+    }
+
     /// A UDP destination; `None` unless `host` is a name or an IP address. An IPv6 address may be in brackets.
     pub(crate) fn from_host(host: &str, port: u16) -> Option<Destination> {
         let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
@@ -52,7 +61,7 @@ impl Destination {
     }
 }
 
-/// Text that is neither `host:port` nor `unix:/path`.
+/// Text that is not `host:port`, `unix:/path` or `stderr`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MalformedDestination(pub String);
 
@@ -73,6 +82,9 @@ impl FromStr for Destination {
 }
 
 fn parse(text: &str) -> Option<Target> {
+    if text == "stderr" {
+        return Some(Target::Stderr);
+    }
     if let Some(path) = text.strip_prefix("unix:") {
         return (!path.is_empty()).then(|| Target::Unix(path.into()));
     }
@@ -128,6 +140,7 @@ mod tests {
         check("[::1]:8125", "udp ::1 8125");
         check(" localhost:1 ", "udp localhost 1");
         check("unix:/run/metlog.sock", "unix /run/metlog.sock");
+        check("stderr", "Destination(Stderr)");
         for text in ["", "localhost", ":5565", "a:0", "a:65536", "a:b", "::1:8125", "[x]:1", "[::1:8", "unix:", "a b:1"]
         {
             check(text, "malformed");

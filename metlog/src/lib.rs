@@ -37,6 +37,7 @@
 //! statsd_datagram_bytes = 1432
 //! logger = "sync"
 //! service_version = "1.5.0"      # a new one is a deploy
+//! fields = { env = "prod" }      # of each message
 //! severity = 6                   # default severity of messages; or a word: "info"
 //! type = "metlog"                # default type of messages
 //! hostname = "web1"              # default: the kernel's
@@ -57,6 +58,10 @@
 //! type_severity_max = { login = 4 }
 //! ```
 //! Environment variables can set them too: [`Config::with_env`].
+//!
+//! # Shared fields
+//! [`Config::field`] adds a field to all messages, [`scope()`] to those of a block, [`scoped`] to those of a future, and
+//! [`bind`] to those of the rest of a request or scope.
 //!
 //! # Spans
 //! ```
@@ -117,14 +122,17 @@ mod recorder;
 #[cfg(feature = "log")]
 mod records;
 mod sampling;
+mod scope;
 mod slot;
 mod statsd;
+mod stderr;
 mod tagged;
 mod text;
 mod timer;
 #[cfg(feature = "tower")]
 pub mod tower;
 mod trace;
+mod value;
 
 pub use cadence;
 pub use capture::{Captured, CapturedSpan};
@@ -140,7 +148,7 @@ pub use global::{
 };
 #[cfg(feature = "tracing")]
 pub use layer::{LAYER_TYPE_DEFAULT, Layer};
-pub use message::{MessageBuilder, Value};
+pub use message::MessageBuilder;
 pub use metlog_wire::span::{SpanKind, Status, Value as SpanValue};
 pub use metlog_wire::v1::{Pair, Ping, Probe};
 pub use metlog_wire::{Message, Severity};
@@ -150,10 +158,12 @@ pub use recorder::{RECORDER_SERIES_MAX, Recorder};
 #[cfg(feature = "log")]
 pub use records::{LOG_TYPE_DEFAULT, Log};
 pub use sampling::Sampling;
+pub use scope::{Scope, Scoped, bind, scope, scoped};
 pub use statsd::{ExactDuration, Number};
 pub use tagged::Tagged;
 pub use timer::Timer;
 pub use trace::{Context, Entered, Format, Instrument, Instrumented, SPAN_PARTS_MAX, Span, current as current_context};
+pub use value::Value;
 
 /// The README's examples.
 #[cfg(all(doctest, feature = "tracing", feature = "log", feature = "metrics", feature = "tower"))]

@@ -2,8 +2,9 @@
 use crate::Severity;
 use crate::client::Client;
 use crate::emitter::Emitter;
-use crate::message::{MessageBuilder, Value};
+use crate::message::MessageBuilder;
 use crate::text::InlineText;
+use crate::value::Value;
 use log::kv::{self, Key, VisitSource, VisitValue};
 use log::{Level, LevelFilter, Metadata, Record, SetLoggerError};
 use std::cell::Cell;

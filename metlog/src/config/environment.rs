@@ -19,11 +19,11 @@ impl Config {
 
     /// Overrides this configuration with the environment variables that are set. An empty one counts as unset.
     ///
-    /// - Destinations: `METLOG_HOST` and `METLOG_DESTINATION` (a comma-separated list).
+    /// - Destinations: `METLOG_HOST` and `METLOG_DESTINATION` (a comma-separated list, or `stderr`).
     /// - statsd: `METLOG_STATSD` (`true` or `false`), `METLOG_STATSD_DESTINATION`, `METLOG_STATSD_PREFIX`,
     ///   `METLOG_STATSD_DATAGRAM_BYTES` and `METLOG_DISABLED_TIMERS` (a comma-separated list).
-    /// - Defaults of messages: `METLOG_LOGGER`, `METLOG_HOSTNAME`, `METLOG_SEVERITY`, `METLOG_TYPE` and
-    ///   `METLOG_SERVICE_VERSION`.
+    /// - Defaults of messages: `METLOG_LOGGER`, `METLOG_HOSTNAME`, `METLOG_SEVERITY`, `METLOG_TYPE`,
+    ///   `METLOG_SERVICE_VERSION` and `METLOG_FIELDS` (such as `env=prod,region=eu`, added to the other fields).
     /// - Sizes and timeouts: `METLOG_DATAGRAM_BYTES`, `METLOG_QUEUE_BYTES`, `METLOG_FLUSH_TIMEOUT_MS` and
     ///   `METLOG_EXIT_TIMEOUT_MS`.
     /// - Signing: `METLOG_KEY_ID` and `METLOG_KEY` (the secret as text, or `hex:` followed by hexadecimal digits).
@@ -75,6 +75,11 @@ impl Config {
         }
         if let Some(names) = get("METLOG_DISABLED_TIMERS") {
             self.disabled_timers = list(&names).map(str::to_owned).collect();
+        }
+        for text in list(&get("METLOG_FIELDS").unwrap_or_default()) {
+            let field = text.split_once('=').filter(|(name, _)| !name.is_empty());
+            let (name, value) = field.ok_or_else(|| invalid_value("METLOG_FIELDS", text, "name=value"))?;
+            self.fields.set(name.trim(), &value.trim().into());
         }
         self.read_filters(get)?;
         Ok(self)

@@ -14,6 +14,7 @@ use super::{Config, ConfigError};
 use crate::destination::Destination;
 use crate::filter::Filters;
 use crate::sampling::parse_sampling;
+use crate::scope::SharedFields;
 use metlog_wire::Severity;
 use metlog_wire::short::truncated;
 use metlog_wire::v1::secret;
@@ -39,6 +40,7 @@ const SETTINGS: &[Setting<Config>] = &[
     ("statsd_datagram_bytes", |config, value| assign(&mut config.statsd_datagram_bytes, unsigned(value))),
     ("logger", |config, value| assign(&mut config.logger, string(value))),
     ("service_version", |config, value| assign(&mut config.service_version, string(value))),
+    ("fields", |config, value| read_fields(&mut config.fields, "", value)),
     ("hostname", |config, value| assign(&mut config.hostname, string(value).map(Some))),
     ("severity", |config, value| assign(&mut config.severity, severity(value))),
     ("type", |config, value| assign(&mut config.r#type, string(value))),
@@ -165,6 +167,22 @@ fn severities(value: &Value<'_>) -> Result<HashMap<String, Severity>, SettingErr
         by_type.insert(name.get_ref().to_string(), severity(value)?);
     }
     Ok(by_type)
+}
+
+/// Adds a table's values to `fields`. Those of a nested table get dotted keys.
+fn read_fields(fields: &mut SharedFields, prefix: &str, value: &Value<'_>) -> Result<(), SettingError> {
+    for (key, value) in table(value)? {
+        let name = format!("{prefix}{}", key.get_ref());
+        match (value.get_ref(), integer(value)) {
+            (_, Some(number)) => fields.set(&name, &number.into()),
+            (DeValue::String(_), _) => fields.set(&name, &string(value)?.into()),
+            (DeValue::Float(_), _) => fields.set(&name, &float(value)?.into()),
+            (DeValue::Boolean(flag), _) => fields.set(&name, &(*flag).into()),
+            (DeValue::Table(_), _) => read_fields(fields, &format!("{name}."), value)?,
+            _ => return Err(SettingError::wrong_type(value, "a string, number or boolean")),
+        }
+    }
+    Ok(())
 }
 
 fn string_set(value: &Value<'_>) -> Result<HashSet<String>, SettingError> {

@@ -12,6 +12,8 @@ use crate::destination::{Destination, Target};
 use crate::filter::Filters;
 use crate::origin;
 use crate::sampling::Sampling;
+use crate::scope::SharedFields;
+use crate::value::Value;
 use metlog_wire::Severity;
 use metlog_wire::limits::{
     DATAGRAM_BYTES_DEFAULT, DATAGRAM_BYTES_MAX, DATAGRAM_BYTES_MIN, MAC_BYTES, NAME_BYTES_MAX, PORT_METLOG, PORT_STATSD,
@@ -54,6 +56,7 @@ pub struct Config {
     statsd_datagram_bytes: usize,
     logger: String,
     service_version: String,
+    fields: SharedFields,
     hostname: Option<String>,
     severity: Severity,
     r#type: String,
@@ -81,6 +84,7 @@ impl Default for Config {
             statsd_datagram_bytes: DATAGRAM_BYTES_DEFAULT,
             logger: String::new(),
             service_version: String::new(),
+            fields: SharedFields::default(),
             hostname: None,
             severity: Severity::INFORMATIONAL,
             r#type: TYPE_DEFAULT.into(),
@@ -152,6 +156,12 @@ impl Config {
     /// of version as a deploy. Default: none.
     pub fn service_version(mut self, version: impl Into<String>) -> Config {
         self.service_version = version.into();
+        self
+    }
+
+    /// Adds a field to each message that has no field of that name. `None` removes it again.
+    pub fn field<'a>(mut self, name: &str, value: impl Into<Value<'a>>) -> Config {
+        self.fields.set(name, &value.into());
         self
     }
 
@@ -265,6 +275,7 @@ impl Config {
             sampling: self.sampling,
             logger: self.logger.clone(),
             service_version: self.service_version.clone(),
+            fields: self.fields.clone(),
             hostname,
         };
         self.check_sizes(&settings)?;
@@ -289,12 +300,14 @@ impl Config {
         })
     }
 
-    /// The statsd port of the option `host`, or else of the first host that gets the messages.
+    /// The statsd port of the option `host`, or else of the first host that gets the messages. A test that
+    /// captures messages gets the values too.
     fn default_statsd_destination(&self) -> Result<Destination, ConfigError> {
         match self.destinations.iter().flatten().next() {
             Some(Destination(Target::Udp { host, .. })) if self.host.trim().is_empty() => {
                 Ok(Destination(Target::Udp { host: host.clone(), port: PORT_STATSD }))
             }
+            Some(captured @ Destination(Target::Capture(_))) => Ok(captured.clone()),
             _ => self.destination_on_host(PORT_STATSD),
         }
     }
@@ -310,11 +323,15 @@ impl Config {
     }
 
     fn statsd_settings(&self) -> Result<StatsdSettings, ConfigError> {
-        let destination = match &self.statsd_destination {
+        let mut destination = match &self.statsd_destination {
             Some(destination) => destination.clone(),
             None => self.default_statsd_destination()?,
         };
         check_destination("statsd_destination", &destination)?;
+        // One variable must keep a laptop off the network, whatever else the application configures.
+        if destination.is_socket() && matches!(self.destinations.as_deref(), Some([Destination(Target::Stderr)])) {
+            destination = Destination(Target::Stderr);
+        }
         let datagram_bytes = check_datagram("statsd_datagram_bytes", self.statsd_datagram_bytes)?;
         let prefix = self.statsd_prefix.trim_end_matches('.');
         if prefix.contains(|c: char| ":|@#".contains(c) || c.is_whitespace() || c.is_control()) {
@@ -385,7 +402,7 @@ fn check_datagram(key: &'static str, bytes: usize) -> Result<usize, ConfigError>
 
 fn check_destination(key: &'static str, destination: &Destination) -> Result<(), ConfigError> {
     match &destination.0 {
-        Target::Malformed(text) => Err(invalid(key, format!("`{text}` is neither host:port nor unix:/path"))),
+        Target::Malformed(text) => Err(invalid(key, format!("`{text}` is not host:port, unix:/path or stderr"))),
         Target::Unix(_) if !cfg!(unix) => Err(invalid(key, "this platform has no Unix datagram sockets".into())),
         _ => Ok(()),
     }
@@ -400,6 +417,8 @@ pub(crate) struct Settings {
     pub logger: String,
     /// The service's version; empty if none is configured.
     pub service_version: String,
+    /// The fields of the process.
+    pub fields: SharedFields,
     pub hostname: String,
     pub severity: Severity,
     pub r#type: String,

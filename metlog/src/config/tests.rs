@@ -229,6 +229,27 @@ fn empty_variables_are_unset_as_in_the_shared_vectors() {
 }
 
 #[test]
+fn stderr_alone_takes_statsd_off_the_network() {
+    let statsd = |destinations| {
+        let config = from_variables(&[("METLOG_DESTINATION", destinations), ("METLOG_HOST", "logs.example")]).unwrap();
+        config.statsd_destination("logs.example:1").settings().unwrap().statsd.unwrap().destination.0
+    };
+    assert!(matches!(statsd("stderr"), Target::Stderr));
+    assert!(matches!(statsd("stderr,logs.example:2"), Target::Udp { port: 1, .. }));
+}
+
+#[test]
+fn the_variables_fields_are_added_to_the_others() {
+    let with = |text: &str| {
+        let config = Config::default().field("team", "pay").field("env", "test");
+        config.with_variables(|name| (name == "METLOG_FIELDS").then(|| text.to_owned()))
+    };
+    let config = with("env=prod, query = a=b").unwrap();
+    assert!(config.fields.iter().eq([("team", "pay"), ("env", "prod"), ("query", "a=b")]));
+    assert_eq!(with("env").unwrap_err().to_string(), "METLOG_FIELDS is `env`; expected name=value");
+}
+
+#[test]
 fn errors_name_the_invalid_variable_or_its_value() {
     for (variable, value) in
         [("METLOG_STATSD", "maybe"), ("METLOG_SEVERITY", "8"), ("METLOG_SEVERITY", "x"), ("METLOG_QUEUE_BYTES", "1M")]

@@ -1,7 +1,7 @@
 //! Collects the fields of a `tracing` event, and of the spans that enclose the event.
 use super::open::Open;
 use crate::lock::lock;
-use crate::message::Value;
+use crate::value::Value;
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::error::Error;

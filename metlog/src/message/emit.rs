@@ -1,6 +1,7 @@
-//! Filters a message, adds the service's version and the current span's IDs, and queues it.
+//! Filters a message, adds the shared fields, the service's version and the current span's IDs, and queues it.
 use crate::emitter::{Emitter, VERSION};
 use crate::outcome::Outcome;
+use crate::scope::{self, SharedFields};
 use crate::trace;
 use metlog_wire::v1::Draft;
 
@@ -33,7 +34,7 @@ impl Emitter {
             return Outcome::Filtered;
         }
         let version = self.settings.service_version.as_str();
-        if version.is_empty() && !trace::has_entered_span() {
+        if version.is_empty() && self.settings.fields.is_empty() && !scope::is_used() && !trace::has_entered_span() {
             return pipe.push(timestamp, draft, tokens, fields);
         }
         let lacks = |name: &str| !fields().any(|(key, _)| key == name);
@@ -48,8 +49,32 @@ impl Emitter {
         let adds_version = !version.is_empty() && lacks(VERSION);
         let start = if adds_version { 0 } else { 1 };
         let end = if ids.is_some() { added.len() } else { 1 };
-        let added = &added[start..end];
+        let mut added = &added[start..end];
+
+        let of_scope = scope::current();
+        let with_shared;
+        if of_scope.is_some() || !self.settings.fields.is_empty() {
+            with_shared = self.with_shared(of_scope.as_deref(), added, &lacks);
+            added = &with_shared;
+        }
         pipe.push(timestamp, draft, tokens, || WithAdded { fields: fields(), added: added.iter() })
+    }
+
+    /// The fields that a message lacks: those of its scope, then those of the process, then `added`. The first wins.
+    fn with_shared<'a>(
+        &'a self,
+        of_scope: Option<&'a SharedFields>,
+        added: &[(&'a str, &'a str)],
+        lacks: &dyn Fn(&str) -> bool,
+    ) -> Vec<(&'a str, &'a str)> {
+        let shared = of_scope.into_iter().chain([&self.settings.fields]).flat_map(SharedFields::iter);
+        let mut all: Vec<(&str, &str)> = Vec::new();
+        for (name, value) in shared.chain(added.iter().copied()) {
+            if lacks(name) && all.iter().all(|&(known, _)| known != name) {
+                all.push((name, value));
+            }
+        }
+        all
     }
 }
 

@@ -2,13 +2,11 @@
 mod emit;
 #[cfg(any(feature = "log", feature = "tracing"))]
 mod record;
-mod value;
-
-pub use value::Value;
 
 use crate::emitter::Emitter;
 use crate::origin;
 use crate::outcome::Outcome;
+use crate::value::Value;
 use metlog_wire::Severity;
 use metlog_wire::v1::Draft;
 use std::time::SystemTime;

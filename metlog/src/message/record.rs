@@ -7,6 +7,7 @@
 //! 2. The longest values, including the payload, are all cut to the greatest length at which everything fits.
 use super::{Fields, MessageBuilder};
 use crate::emitter::VERSION;
+use crate::scope::{self, SharedFields};
 use metlog_wire::limits::NAME_BYTES_MAX;
 use metlog_wire::short::truncated;
 use std::borrow::Cow;
@@ -41,9 +42,12 @@ impl MessageBuilder<'_> {
         }
         self.logger = self.logger.map(|logger| truncated(logger, NAME_BYTES_MAX));
         // `room` is what the largest datagram leaves for the payload and the fields, after its header, the message's
-        // logger and type, and the field with the service's version.
+        // logger and type, the field with the service's version, and the shared fields.
         let name_bytes = self.logger.map_or(0, str::len) + self.r#type.unwrap_or(&settings.r#type).len();
-        let overhead = RESERVED_BYTES + name_bytes + field_size((VERSION, &settings.service_version));
+        let of_scope = scope::current();
+        let shared = of_scope.as_deref().into_iter().chain([&settings.fields]).flat_map(SharedFields::iter);
+        let shared_bytes: usize = shared.map(field_size).sum();
+        let overhead = RESERVED_BYTES + name_bytes + shared_bytes + field_size((VERSION, &settings.service_version));
         let datagram_bytes = settings.long_datagram_bytes.unwrap_or(settings.datagram_bytes);
         let room = datagram_bytes.saturating_sub(settings.header_bytes() + overhead);
         if size(self.payload) + self.fields.iter().map(field_size).sum::<usize>() <= room {
@@ -182,9 +186,10 @@ mod tests {
     fn no_record_is_too_large() {
         let texts = Vec::from_iter(["a", "€"].iter().flat_map(|it| [0, 50, 300, 70_000].map(|count| it.repeat(count))));
         let base = || Config::for_tests().hostname("web1").service_version("1.5");
-        for config in [base(), base().datagram_bytes(512), base().key("web", "secret")] {
+        for config in [base(), base().datagram_bytes(512), base().key("web", "secret").field("env", "e".repeat(900))] {
             let (client, captured) = capturing(config);
             let _span = client.span("request");
+            let _scope = crate::scope([("job", "j".repeat(30))]);
             for (index, payload) in texts.iter().enumerate() {
                 for count in [0, 1, 3, 30] {
                     let pairs = texts.iter().cycle().skip(index).zip(texts.iter().rev().cycle()).take(count);

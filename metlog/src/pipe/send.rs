@@ -8,9 +8,10 @@
 //! - A hostname gets a new address. The outlet looks the name up every five seconds, in another thread, and keeps
 //!   sending to the old address until an answer no longer includes it.
 //!
-//! The targets `Capture`, which keeps datagrams for tests, and `Noop`, which discards them, have no socket.
+//! The targets `Stderr`, `Capture`, which keeps datagrams for tests, and `Noop`, which discards them, have no socket.
 use super::moves::Moves;
 use crate::destination::{Destination, Target};
+use crate::stderr;
 use metlog_wire::limits::DATAGRAM_BYTES_MAX;
 use socket2::SockRef;
 use std::io::{self, ErrorKind};
@@ -120,6 +121,9 @@ impl Outlet {
             captured.keep_datagram(bytes);
             return true;
         }
+        if let Target::Stderr = self.destination.0 {
+            return stderr::print_messages(bytes);
+        }
         let is_sent = self.send(bytes);
         if let Some(moves) = &mut self.moves {
             moves.sequence += 1;
@@ -133,12 +137,15 @@ impl Outlet {
             captured.keep_lines(bytes);
             return true;
         }
+        if let Target::Stderr = self.destination.0 {
+            return stderr::print_lines(bytes);
+        }
         self.send(bytes)
     }
 
     /// True if the destination is a socket. The destinations for tests lose nothing.
     pub(super) fn is_network(&self) -> bool {
-        matches!(self.destination.0, Target::Udp { .. } | Target::Unix(_))
+        self.destination.is_socket()
     }
 
     /// Sends a heartbeat. A capturing destination gets none, because heartbeats hold no messages.

@@ -11,6 +11,7 @@ use super::body::Body;
 use super::exception::Exception;
 use crate::Status;
 use crate::emitter::Emitter;
+use crate::scope::Stack;
 use crate::text::InlineText;
 use crate::trace::{ClientRef, Span};
 use http::{HeaderMap, Method, Response, StatusCode};
@@ -87,6 +88,8 @@ impl MetricNames {
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub span: Span,
+    /// A server's request has scopes of its own. An outgoing one stays in its caller's.
+    scopes: Option<Stack>,
     /// The metlog client that sends the metrics. This is not the HTTP client.
     pub client: ClientRef,
     /// `None` in a client layer, which sends no metrics.
@@ -117,6 +120,7 @@ impl Exchange {
     ) -> Exchange {
         Exchange {
             span,
+            scopes: metric_names.is_some().then(Stack::of_request),
             client,
             metric_names,
             method,
@@ -259,10 +263,10 @@ fn metric_name(parts: fmt::Arguments<'_>) -> InlineText<NAME_BYTES_INLINE> {
     name
 }
 
-/// Runs `run` inside the request's span. A panic in `run` ends the request as failed at once, because the exchange may
-/// be dropped only much later.
+/// Runs `run` inside the request's span and scope. A panic in `run` ends the request as failed at once, because the
+/// exchange may be dropped only much later.
 pub(super) fn within<R>(exchange: &mut Option<Exchange>, run: impl FnOnce() -> R) -> R {
-    let entered = exchange.as_ref().map(|exchange| exchange.span.enter());
+    let entered = exchange.as_mut().map(|exchange| (exchange.span.enter(), exchange.scopes.as_mut().map(Stack::enter)));
     // `AssertUnwindSafe` is sound here, because the panic is resumed below, so no code sees half-updated state.
     let outcome = catch_unwind(AssertUnwindSafe(run));
     drop(entered);

@@ -24,7 +24,8 @@
 //!
 //! A request ends with its response body, trailers included, or when the client disconnects. The service and the body
 //! run inside the span, so messages carry the span's IDs and new spans are its children. For a request that is not
-//! sampled, no name or attributes are built.
+//! sampled, no name or attributes are built. They also run in a scope that starts empty, so a field that
+//! [`bind`](crate::bind) adds stays with its request.
 //!
 //! ```
 //! use axum::{Router, extract::MatchedPath, routing::get};

@@ -483,3 +483,46 @@ async fn outgoing_calls_propagate_the_context_as_the_w3c_requires() {
     }
     assert!(cases.len() > 90 && !sent_spans(&client, &captured).is_empty());
 }
+
+/// Scenario: a real server has all requests in flight at once, on one thread. Every other request logs a user in.
+#[tokio::test]
+async fn concurrent_requests_keep_their_fields_apart() {
+    const REQUESTS: usize = 16;
+    let (client, captured) = capturing_client(Config::for_tests());
+    let all_bound = std::sync::Arc::new(tokio::sync::Barrier::new(REQUESTS));
+    let sender = client.clone();
+    let buy = move |Path(user): Path<usize>| async move {
+        if user % 2 == 0 {
+            crate::bind("user", user);
+        }
+        all_bound.wait().await;
+        sender.send(["handler"], user.to_string());
+        AxumBody::from_stream(stream::once(async move {
+            sender.send(["body"], user.to_string());
+            Ok::<_, io::Error>("paid")
+        }))
+    };
+    let app = Router::new().route("/{user}", get(buy)).layer(Layer::with_client(client.clone()));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async { axum::serve(listener, app).await });
+
+    let _of_the_thread = crate::scope([("user", "nobody's")]);
+    let requests = (0..REQUESTS).map(|user| async move {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let mut connection = tokio::net::TcpStream::connect(address).await.unwrap();
+        let request = format!("GET /{user} HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n\r\n");
+        connection.write_all(request.as_bytes()).await.unwrap();
+        connection.read_to_end(&mut Vec::new()).await.unwrap();
+    });
+    futures::future::join_all(requests).await;
+
+    assert!(client.flush());
+    let messages = captured.messages();
+    assert_eq!(messages.len(), 2 * REQUESTS);
+    for message in messages {
+        let user = message.fields.iter().find(|(key, _)| key == "user").map(|(_, user)| user);
+        let has_logged_in = message.payload.parse::<usize>().unwrap() % 2 == 0;
+        assert_eq!(user, has_logged_in.then_some(&message.payload), "{message:?}");
+    }
+}

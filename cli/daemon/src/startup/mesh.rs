@@ -96,6 +96,10 @@ fn client(
     key: Option<&SigningKey>,
     publisher: Option<&Publisher>,
 ) -> Result<Client, ClientError> {
+    // That destination of the client prints only messages, so the results would be lost.
+    if to.trim() == "stderr" {
+        return Err(metlog::MalformedDestination(to.to_owned()).into());
+    }
     let destination: metlog::Destination = to.parse()?;
     let mut client =
         ClientConfig::default().destination(destination).statsd(false).logger("mesh").hostname(config.name.clone());

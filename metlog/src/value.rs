@@ -29,7 +29,7 @@ impl Value<'_> {
     }
 
     #[inline]
-    pub(super) fn is_absent(&self) -> bool {
+    pub(crate) fn is_absent(&self) -> bool {
         matches!(self.0, Repr::Absent)
     }
 }
