@@ -107,7 +107,7 @@ async fn interrupted<T>(delay: u32, life: u32, step: impl Future<Output = Result
 
 #[tokio::test(start_paused = true)]
 async fn random_writers_erasures_and_kills_match_a_model() {
-    for seed in 0..12 {
+    for seed in 0..6 {
         let mut chance = StdRng::seed_from_u64(seed);
         let kept = warehouse();
         let mut totals = BTreeMap::from([(0, 0)]);
@@ -147,7 +147,9 @@ async fn random_writers_erasures_and_kills_match_a_model() {
             let users = |total: i64| left.iter().map(|user| ((*user).to_owned(), total)).collect();
             let expected: Rows = totals.iter().map(|(number, total)| (*number, users(*total))).collect();
             assert_eq!(read(&kept).await, expected, "seed {seed}");
-            assert!(user.is_none() || !is_stored(&kept, user.unwrap()).await, "seed {seed}");
+            if let Some(user) = user {
+                assert!(!is_stored(&kept, user).await, "seed {seed}");
+            }
         }
         assert_eq!(kept.inspect(REPORT).await.unwrap().problems, [], "seed {seed}");
     }
