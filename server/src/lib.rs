@@ -8,6 +8,7 @@ mod incidents;
 mod live;
 mod openapi;
 mod prometheus_rules;
+mod reports;
 mod routes;
 mod server;
 mod servers;

@@ -13,6 +13,7 @@ const PARTS: &[Description] = &[
     metlog_http::ready::OPENAPI,
     metlog_http::iceberg::OPENAPI,
     sql::OPENAPI,
+    crate::reports::OPENAPI,
     metlog_promql::OPENAPI,
     crate::prometheus_rules::OPENAPI,
     metlog_graphite::OPENAPI,

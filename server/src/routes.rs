@@ -52,7 +52,9 @@ pub(crate) fn router(
         api = api.merge(ready::routes(warehouse.clone(), gate.clone())).merge(iceberg::routes(warehouse));
     }
     if let Some(pool) = &site.pool {
-        let queries = metlog_traces::router(Arc::clone(pool))
+        let queries = metlog_api::sql::router(Arc::clone(pool), crate::reports::bind)
+            .merge(crate::reports::routes(site.clone()))
+            .merge(metlog_traces::router(Arc::clone(pool)))
             .merge(metlog_graphite::router(Arc::clone(pool), graphite, omitted_tags, erasure_epoch))
             .merge(crate::incidents::routes(Arc::clone(pool), site.alerts.clone()))
             .merge(prometheus_routes(pool))
@@ -109,6 +111,6 @@ impl Process for Monitored {
 
 async fn not_found() -> Response {
     error::unknown_path(
-        "no such path; available: /api (the OpenAPI description), /api/sql, /api/ledger, /api/fleet, /api/senders, /api/rejected, /api/addresses, /api/sinks, /api/files, /api/tail, /api/filter, /api/alerts, /api/traces, /api/services, /api/dependencies, /api/v3, /metrics, /health, /health/ready, /iceberg/v1/config, Prometheus's /prometheus/api/v1/query and others, and Graphite's /render, /metrics/find, /tags, /functions",
+        "no such path; available: /api (the OpenAPI description), /api/sql, /api/reports, /api/ledger, /api/fleet, /api/senders, /api/rejected, /api/addresses, /api/sinks, /api/files, /api/tail, /api/filter, /api/alerts, /api/traces, /api/services, /api/dependencies, /api/v3, /metrics, /health, /health/ready, /iceberg/v1/config, Prometheus's /prometheus/api/v1/query and others, and Graphite's /render, /metrics/find, /tags, /functions",
     )
 }

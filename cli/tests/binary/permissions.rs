@@ -42,6 +42,10 @@ pub(crate) type Line = (&'static str, Expect, &'static str);
 
 const OWN: &[Line] = &[
     ("GET /api", Nothing, "/api"),
+    ("GET /api/reports", Nothing, "/api/reports"),
+    ("GET /api/reports/{name}", NotTheirs, "/api/reports/top-tokens"),
+    ("GET /api/reports/{name}", NotTheirs, "/api/reports/top-tokens?format=spreadsheet"),
+    ("POST /api/reports/{name}", NotTheirs, r#"/api/reports/top-tokens {"from": "-1h", "values": {"limit": 9}}"#),
     ("GET /api/sql", Rows, "/api/sql?query=select+*+from+messages"),
     ("GET /api/sql", Rows, "/api/sql?format=frames&query=select+*+from+messages"),
     ("POST /api/sql", Rows, r#"/api/sql {"query": "select * from messages"}"#),

@@ -26,8 +26,7 @@ use std::sync::Arc;
 #[cfg(test)]
 use metlog_engine::{Batches, Config, Engine, Error, Permissions};
 
-/// Returns the routes of the Jaeger, Zipkin and SQL APIs, to be merged into the server's router.
+/// Returns the routes of the Jaeger and Zipkin APIs, to be merged into the server's router.
 pub fn router(pool: Arc<Pool>) -> Router {
-    let sql = metlog_api::sql::router(Arc::clone(&pool));
-    sql.merge(jaeger::router(Arc::clone(&pool))).merge(zipkin::router(pool))
+    jaeger::router(Arc::clone(&pool)).merge(zipkin::router(pool))
 }

@@ -1,6 +1,7 @@
 //! The logic of reports, without their web pages: what users save, the parameters and time range of a report, and
 //! the queries of charts.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
+pub mod arguments;
 pub mod bucket;
 pub mod calendar;
 pub mod catalog;

@@ -31,6 +31,7 @@ pub use request::{RequestContext, Session};
 pub use site::Site;
 pub use view::login::{LOGIN_POLICY, Notice, login_page};
 pub use view::page::Page;
+pub use view::reports::by_name::{list_reports, run_report};
 pub use watch::{Sample, Watch};
 
 use axum::Router;

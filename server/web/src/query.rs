@@ -9,6 +9,7 @@ use arrow::datatypes::SchemaRef;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use metlog_engine::{Error, ErrorKind};
+use metlog_reports::report::InvalidValues;
 use std::ops::Index;
 
 /// An error that is shown in place of a part of a page.
@@ -56,6 +57,16 @@ impl From<metlog_alerts::EvaluationError> for ViewError {
 impl From<metlog_reports::chart::InvalidChart> for ViewError {
     fn from(error: metlog_reports::chart::InvalidChart) -> ViewError {
         ViewError::new(error.to_string())
+    }
+}
+
+impl From<InvalidValues> for ViewError {
+    fn from(error: InvalidValues) -> ViewError {
+        match error {
+            // A form labels a parameter with its title.
+            InvalidValues::Value { title, why, .. } => ViewError::new(format!("{title}: {why}")),
+            other => ViewError::new(other.to_string()),
+        }
     }
 }
 

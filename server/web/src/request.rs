@@ -234,8 +234,7 @@ impl RequestContext {
         self.run(&Statement { language: Language::Sql, text: sql }.over(range)).await
     }
 
-    /// Builds the query to send to a query worker, with the time zone filled in. If the query uses the table
-    /// `:new_exceptions` or `:incidents`, looks up that table's rows and fills them in too.
+    /// Builds the [completed](RequestContext::completed) query to send to a query worker.
     ///
     /// `make` is [`Query::batches`] for a result in memory, or [`Query::streamed`].
     pub(crate) async fn query_of(
@@ -243,11 +242,17 @@ impl RequestContext {
         prepared: &Prepared,
         make: fn(String, &Permissions) -> Query,
     ) -> Result<Query, Error> {
+        self.completed(prepared).await?.query(make, &self.rights)
+    }
+
+    /// Returns a query with the time zone filled in. If the query uses the table `:new_exceptions` or `:incidents`, looks
+    /// up that table's rows and fills them in too.
+    pub(crate) async fn completed(&self, prepared: &Prepared) -> Result<Prepared, Error> {
         self.check_range()?;
         let library = self.site.alerts.as_ref().map(|alerts| alerts.library().clone()).unwrap_or_default();
         let prepared = prepared.in_zone(self.calendar()).with_exceptions(&self.runner(), &library, None).await?;
         let (prepared, _) = prepared.with_incidents(&self.incident_reader()).await?;
-        prepared.query(make, &self.rights)
+        Ok(prepared)
     }
 
     /// Returns a reader of incidents that has the requesting user's permissions.

@@ -1,7 +1,8 @@
-//! `metlog query`: runs SQL or PromQL on the running server, or directly on a warehouse. Results are printed as they
-//! arrive.
+//! `metlog query`: runs SQL, PromQL or a report on the running server, or directly on a warehouse. Results are printed
+//! as they arrive.
 mod prompt;
 mod promql;
+mod report;
 mod statements;
 
 use super::read_all;
@@ -22,11 +23,14 @@ use console::Term;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use metlog_engine::output::{Format, Options as Layout, Writer};
 use metlog_engine::{Engine, MessageSource, Permissions};
+use metlog_reports::arguments::Arguments;
+use metlog_reports::parameter::Filled;
 use metlog_reports::saved::Library;
 use metlog_reports::tables::ReportTables;
 use reqwest::{Response, StatusCode};
 use serde_json::json;
 use statements::{Statement, statements};
+use std::collections::BTreeMap;
 use std::io::{BufWriter, IsTerminal, Write, stdin, stdout};
 use std::path::Path;
 use std::sync::Arc;
@@ -76,7 +80,11 @@ pub(crate) fn run_on(
     reading: &ProgressBar,
 ) -> Result<(), Failure> {
     let engine = without_rows(empty_directory, options)?.with_messages(messages);
-    let source = Source { place: Place::Warehouse(Box::new(engine)), is_strict: true };
+    let source = Source {
+        place: Place::Warehouse(Box::new(engine)),
+        is_strict: true,
+        arguments: options.promql.report.arguments(),
+    };
     let runtime = Runtime::new().map_err(Failure::failed)?;
     run_with(options, &runtime, &source, &|| Printer { reading: reading.clone(), ..printer(options) })
 }
@@ -95,6 +103,12 @@ fn run_with(
     source: &Source,
     printer: &dyn Fn() -> Printer,
 ) -> Result<(), Failure> {
+    if let Some(name) = &options.promql.report.report {
+        let mut printer = printer();
+        runtime.block_on(report::run(source, name, &mut printer))?;
+        return printer.finish();
+    }
+
     let text = match (&options.sql, &options.file) {
         (Some(sql), _) if sql != "-" => sql.clone(),
         (None, Some(file)) => text_of(file)?,
@@ -113,6 +127,7 @@ fn run_with(
     if queries.is_empty() {
         return Err(Failure::usage("no query given: pass SQL, -f FILE, or `-` for stdin"));
     }
+    source.arguments.check(&text, now()).map_err(misused)?;
     for query in &queries {
         let mut printer = printer();
         runtime.block_on(source.run(query, &mut printer))?;
@@ -139,17 +154,21 @@ pub(crate) fn check(options: &mut QueryOptions, empty_directory: &Path) -> Resul
     };
     let runtime = runtime()?;
     let engine = without_rows(empty_directory, options)?;
+    let arguments = options.promql.report.arguments();
+    arguments.check(&text, now()).map_err(misused)?;
     let mut reads_metrics = false;
     for query in statements(&text) {
+        let (filled, frame) = arguments.fill(query.text, now()).map_err(misused)?;
+        let engine = engine.clone().with_frame(frame);
         // Only plan the query, with `explain`: running it on an empty warehouse could fail although it is valid. If
         // planning fails, the prefix has shifted the error's position. So start the query without it, to get the true
         // position.
-        let explained = format!("explain format indent {}", query.text);
+        let explained = format!("explain format indent {}", filled.sql);
         match runtime.block_on(async { engine.query(&explained).await?.collect().await }) {
             Ok(plans) => reads_metrics |= plans.iter().any(scans_metrics),
             Err(_) => {
-                let started = runtime.block_on(async { engine.query(query.text).await.map(drop) });
-                started.map_err(|error| refused(&error, query.place))?;
+                let started = runtime.block_on(async { engine.query(&filled.sql).await.map(drop) });
+                started.map_err(|error| refused(&as_written(error, &filled), query.place))?;
             }
         }
     }
@@ -228,6 +247,7 @@ pub(crate) struct Source {
     place: Place,
     /// True if a partial result is a failure.
     is_strict: bool,
+    arguments: Arguments,
 }
 
 /// Where queries run.
@@ -245,8 +265,10 @@ impl Source {
             None => Place::Server(ApiClient::new(&options.server)?),
         };
         // Only a person at the prompt is sure to see that a result is partial.
-        let is_prompt = options.sql.is_none() && options.file.is_none() && stdin().is_terminal();
-        Ok(Source { place, is_strict: options.strict || !(options.partial || is_prompt) })
+        let has_query = options.sql.is_some() || options.file.is_some() || options.promql.report.report.is_some();
+        let is_prompt = !has_query && stdin().is_terminal();
+        let is_strict = options.strict || !(options.partial || is_prompt);
+        Ok(Source { place, is_strict, arguments: options.promql.report.arguments() })
     }
 
     /// Runs one query, and passes the result to `take`.
@@ -254,13 +276,17 @@ impl Source {
     /// # Errors
     /// If the query fails or its result is incomplete.
     pub(crate) async fn run(&self, query: &Statement<'_>, take: &mut impl Take) -> Result<(), Failure> {
+        // An argument may be meant for another of the command's queries.
+        let arguments = self.arguments.used_by(query.text);
         let engine = match &self.place {
-            Place::Server(server) => return on_server(server, self.is_strict, query, take).await,
+            Place::Server(server) => return on_server(server, self.is_strict, query, &arguments, take).await,
             Place::Warehouse(engine) => engine,
         };
-        let refused = |error| refused(&error, query.place);
+        let (filled, frame) = arguments.fill(query.text, now()).map_err(misused)?;
+        let engine = Engine::clone(engine).with_frame(frame);
+        let refused = |error| refused(&as_written(error, &filled), query.place);
         let everything = Permissions::everything();
-        let started = engine.query_within(query.text, &everything, engine.config().time_max, self.is_strict);
+        let started = engine.query_within(&filled.sql, &everything, engine.config().time_max, self.is_strict);
         let mut answer = started.await.map_err(refused)?.into_export();
 
         take.begin(&answer.schema())?;
@@ -280,11 +306,32 @@ async fn on_server(
     server: &ApiClient,
     is_strict: bool,
     query: &Statement<'_>,
+    arguments: &Arguments,
     take: &mut impl Take,
 ) -> Result<(), Failure> {
-    let body = json!({ "query": query.text, "strict": is_strict });
+    let mut body = body_of(arguments, is_strict);
+    body["query"] = json!(query.text);
     let response = server.post("/api/sql", &body, Format::Arrow.media_type()).await?;
     received(server, is_strict, response, query.place, take).await
+}
+
+/// Returns the body of a request for rows. It has only the keys that are needed, since an older server refuses them.
+fn body_of(arguments: &Arguments, is_strict: bool) -> serde_json::Value {
+    let mut body = json!({ "strict": is_strict });
+    for (key, text) in [("from", &arguments.from), ("to", &arguments.to), ("zone", &arguments.zone)] {
+        if let Some(text) = text {
+            body[key] = json!(text);
+        }
+    }
+
+    let mut values: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (name, value) in &arguments.values {
+        values.entry(name).or_default().push(value);
+    }
+    if !values.is_empty() {
+        body["values"] = json!(values);
+    }
+    body
 }
 
 /// Passes on the rows of a response, or fails with its error. `place` is where the query starts.
@@ -393,6 +440,21 @@ fn warehouse(url: &str, options: &QueryOptions, time_max: Option<Duration>) -> R
     let engine = Engine::new(limits, store.objects, store.prefix, None).map_err(Failure::failed)?;
     let engine = engine.with_reports(reports, Some(metlog_promql::evaluate));
     Ok(store.folder.into_iter().fold(engine.with_spill(Some(spill)), Engine::with_directory))
+}
+
+fn now() -> i64 {
+    chrono::Utc::now().timestamp_micros()
+}
+
+/// Converts the error for an invalid argument.
+fn misused(error: metlog_engine::Error) -> Failure {
+    Failure::usage(error.message)
+}
+
+/// Moves an error's position from the filled-in query to the one that was written.
+fn as_written(mut error: metlog_engine::Error, filled: &Filled) -> metlog_engine::Error {
+    error.position = error.position.map(|(line, column)| filled.place(line, column));
+    error
 }
 
 fn refused(error: &metlog_engine::Error, place: TextOffset) -> Failure {

@@ -1,5 +1,5 @@
 //! `metlog query --promql`: one expression, at one time or over a range.
-use super::{Place, Source, Take, received, refused, say_partial};
+use super::{Place, Source, Take, misused, received, refused, say_partial};
 use crate::arguments::PromqlOptions;
 use crate::client::TextOffset;
 use crate::failure::Failure;
@@ -7,7 +7,7 @@ use arrow::array::RecordBatch;
 use metlog_engine::output::{Format, MaybePartial};
 use metlog_engine::{Engine, Permissions, Task};
 use metlog_promql::Timing;
-use metlog_reports::range::{Range, moment};
+use metlog_reports::range::{InvalidRange, moment_in};
 use std::time::Instant;
 
 /// The stack size of the evaluating thread, which is as large as in a query worker because the evaluator recurses.
@@ -23,10 +23,13 @@ pub(super) fn run(
     options: &PromqlOptions,
     take: &mut impl Take,
 ) -> Result<(), Failure> {
-    let now = chrono::Utc::now().timestamp_micros();
-    let to = options.to.as_deref().unwrap_or("now");
-    let end = moment(to, now).map_err(|why| Failure::usage(format!("--to: {why}")))? / 1_000;
-    let range = options.from.as_ref().map(|from| Range::read(from, to, now)).transpose().map_err(Failure::usage)?;
+    let now = super::now();
+    let arguments = &source.arguments;
+    let calendar = arguments.calendar().map_err(misused)?.unwrap_or_default();
+    let to = arguments.to.as_deref().unwrap_or("now");
+    let unreadable = || Failure::usage(format!("--{}", InvalidRange::To(to.to_owned())));
+    let end = moment_in(calendar, to, now).ok_or_else(unreadable)? / 1_000;
+    let range = if arguments.from.is_some() { arguments.range(calendar, now).map_err(misused)? } else { None };
     let steps = range.map(|range| {
         (range.start / 1_000, options.step.unwrap_or_else(|| metlog_reports::parameter::bucket_seconds(&range) * 1_000))
     });

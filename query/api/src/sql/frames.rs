@@ -9,6 +9,8 @@
 //!   be missing.
 use super::negotiate::FRAMES_TYPE;
 use arrow::array::RecordBatch;
+use arrow::datatypes::Schema;
+use arrow::error::ArrowError;
 use axum::body::{Body, Bytes};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -55,6 +57,25 @@ pub(super) async fn respond(pool: &Arc<Pool>, query: Query) -> Result<Response, 
     Ok(([(header::CONTENT_TYPE, FRAMES_TYPE)], Body::from_stream(lines)).into_response())
 }
 
+/// Responds with all lines of a complete result that is in memory.
+pub(super) fn whole(schema: &Schema, batches: &[RecordBatch]) -> Result<Response, ArrowError> {
+    let mut text = line(&schema_line(schema));
+    for batch in batches {
+        text.extend(rows_lines(batch)?);
+    }
+    let rows: usize = batches.iter().map(RecordBatch::num_rows).sum();
+    text.extend(line(&json!({"done": {"rows": rows, "read": null, "partial": null}})));
+    Ok(([(header::CONTENT_TYPE, FRAMES_TYPE)], text).into_response())
+}
+
+fn rows_lines(batch: &RecordBatch) -> Result<Vec<u8>, ArrowError> {
+    let mut text = Vec::new();
+    for start in (0..batch.num_rows()).step_by(ROWS_AT_ONCE) {
+        text.extend(rows_line(&batch.slice(start, ROWS_AT_ONCE.min(batch.num_rows() - start)))?);
+    }
+    Ok(text)
+}
+
 struct Frames {
     streamed: Streamed,
     partial: Option<String>,
@@ -88,13 +109,8 @@ impl Frames {
     }
 
     fn lines(&mut self, batch: &RecordBatch) -> Result<Vec<u8>, Error> {
-        let mut text = Vec::new();
-        for start in (0..batch.num_rows()).step_by(ROWS_AT_ONCE) {
-            let slice = batch.slice(start, ROWS_AT_ONCE.min(batch.num_rows() - start));
-            text.extend(rows_line(&slice).map_err(|error| {
-                Error::new(ErrorKind::Sql, format!("the result cannot be written as JSON: {error}"))
-            })?);
-        }
+        let unwritable = |error| Error::new(ErrorKind::Sql, format!("the result cannot be written as JSON: {error}"));
+        let text = rows_lines(batch).map_err(unwritable)?;
         self.rows += batch.num_rows();
         Ok(text)
     }

@@ -61,8 +61,8 @@ impl Server {
 
     fn start(config: PoolConfig, folder: TempDir, hot: Option<Arc<FakeHot>>, is_stuck: bool) -> Server {
         let pool = Pool::new(config, launch(&folder, is_stuck), hot.map(|hot| hot as Arc<dyn Hot>));
-        let router =
-            crate::sql::router(Arc::clone(&pool)).layer(axum::Extension(metlog_engine::Permissions::everything()));
+        let router = crate::sql::router(Arc::clone(&pool), refuse_arguments)
+            .layer(axum::Extension(metlog_engine::Permissions::everything()));
         Server { router, pool, _folder: folder }
     }
 
@@ -336,8 +336,8 @@ async fn workers_share_the_object_cache() {
     for _ in 0..2 {
         let options = metlog_engine::StoreOptions { cache: Some(Arc::clone(&cache)), ..Default::default() };
         let pool = Pool::with_options(PoolConfig::default(), launch(&folder, false), None, options);
-        let router =
-            crate::sql::router(Arc::clone(&pool)).layer(axum::Extension(metlog_engine::Permissions::everything()));
+        let router = crate::sql::router(Arc::clone(&pool), refuse_arguments)
+            .layer(axum::Extension(metlog_engine::Permissions::everything()));
         let server = Server { router, pool, _folder: tempfile::tempdir().unwrap() };
         server.check("select max(payload) as p from messages", json!([{"p": "y"}])).await;
         let file = std::fs::File::options().write(true).open(folder.path().join(&own)).unwrap();
@@ -345,4 +345,8 @@ async fn workers_share_the_object_cache() {
         file.set_len(0).and_then(|()| file.set_len(before.len())).unwrap();
         file.set_modified(before.modified().unwrap()).unwrap();
     }
+}
+
+fn refuse_arguments(_: &str, _: &[(String, String)]) -> Result<crate::sql::Bound, metlog_engine::Error> {
+    Err(metlog_engine::Error::new(metlog_engine::ErrorKind::Request, "the query has no parameters"))
 }

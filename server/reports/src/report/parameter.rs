@@ -74,6 +74,11 @@ pub fn chosen(text: &str) -> impl Iterator<Item = &str> {
 }
 
 impl ParameterType {
+    /// Returns the value of the key `type` that selects this type.
+    pub fn name(self) -> &'static str {
+        TYPES.iter().find(|(_, kind)| *kind == Some(self)).map_or("", |(name, _)| name)
+    }
+
     fn parse(self, typed: &str) -> Option<Value> {
         match self {
             ParameterType::Text => Some(Value::Text(typed.to_owned())),

@@ -13,7 +13,7 @@ mod messages;
 mod navigation;
 mod overview;
 pub(crate) mod page;
-mod reports;
+pub(crate) mod reports;
 pub(crate) mod route;
 mod series;
 mod services;

@@ -13,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use maud::{Html, html};
 use metlog_reports::catalog::ReportCatalog;
 use metlog_reports::dashboard::{Dashboard, PANELS_MAX, refresh_seconds};
+use metlog_reports::report::Input;
 use metlog_reports::saved::{Item, Kind, Library};
 
 /// The URL parameter for the refresh interval.
@@ -70,7 +71,7 @@ async fn page(
     }
     let mut parameters = dashboard.parameters(&catalog.reports);
     choices::fill(&request, &mut parameters).await;
-    let typed = fields::read(&parameters, &request.parameters);
+    let typed = Input::new(&parameters, &request.parameters);
     let interval = request.get(REFRESH).or(dashboard.refresh.as_deref()).filter(|it| refresh_seconds(it).is_some());
     let reports = dashboard.reports(&catalog.reports);
     let has_charts = reports.iter().any(|report| report.description.is_some());
@@ -95,8 +96,9 @@ async fn page(
         (fields::form(&parameters, &request, &typed))
         @if dashboard.panels.is_empty() { (block::empty("This dashboard has no panels yet.", "")) }
     });
-    let picked = dashboard.picked(&reports, &parameters, &typed.texts);
-    let variables = Variables::new(parameters, typed.texts);
+    let texts = typed.texts;
+    let picked = dashboard.picked(&reports, &parameters, &texts);
+    let variables = Variables::new(parameters, texts);
     let panels = Panels { request: &request, library, catalog: &catalog, variables, picked, is_editing };
     panels.add_all(&mut page, &dashboard.panels, item.version).await;
     page.into_response()

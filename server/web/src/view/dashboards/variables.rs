@@ -16,7 +16,7 @@ use crate::request::RequestContext;
 use crate::view::reports::{choices, fields};
 use metlog_reports::dashboard::Panel;
 use metlog_reports::lists;
-use metlog_reports::report::{Parameter, Report};
+use metlog_reports::report::{Input, Parameter, Report, ReportQuery};
 use metlog_reports::statement::Statement;
 
 #[derive(Clone)]
@@ -70,7 +70,7 @@ impl Variable {
 
 /// A report's query with the variables filled in.
 pub(super) struct Filled {
-    pub(super) query: fields::ReportQuery,
+    pub(super) query: ReportQuery,
     /// The text for each parameter, by name.
     pub(super) input: Vec<(String, String)>,
     /// True if the report's own page cannot show the same result, as when a single-valued parameter was given several
@@ -117,7 +117,7 @@ impl Variables {
             }
             input.extend(variable.input_for(own)?.map(|text| (own.name.clone(), text)));
         }
-        Ok(Filled { query: fields::read(&parameters, &input).fill(report)?, input, differs_from_report })
+        Ok(Filled { query: Input::new(&parameters, &input).fill(report)?, input, differs_from_report })
     }
 }
 

@@ -1,11 +1,10 @@
 //! Exports results as files. CSV is written so that a spreadsheet does not execute any cell as a formula.
 use crate::part::chart_kinds::{self, Numbers};
-use crate::part::colour::severity_label;
 use crate::part::save::described::PREFIX;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
-use arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray};
-use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
 use arrow::error::ArrowError;
 use axum::body::Bytes;
 use axum::http::header;
@@ -14,12 +13,12 @@ use metlog_api::responses::explained;
 use metlog_engine::output::{Format, Writer};
 use metlog_engine::{Error, ErrorKind, OutputBuffer, Query, Streamed};
 use metlog_reports::chart::{Description, Keys, Kind};
+use metlog_reports::spreadsheet::{BYTE_ORDER_MARK, for_people, with_schema};
 use metlog_reports::statement::{Language, Statement};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The format name for a CSV file that a person opens. Unlike plain `csv`, it has local times, severities by name, and a
-/// byte order mark, without which Excel misreads UTF-8.
+/// The format name for a CSV file that a person opens. See [`metlog_reports::spreadsheet`].
 const SPREADSHEET: &str = "spreadsheet";
 
 /// The offered formats, each with the name used by `metlog query --format` and a title.
@@ -29,7 +28,9 @@ pub(super) const FORMATS: [(&str, &str); 5] =
 /// Serves `GET /explore/export?format=csv&sql=…`. In place of `sql`, the URL can have `promql`, or a chart's settings
 /// with the prefix `query.`, as in `query.kind=measure`.
 pub(super) async fn download(request: RequestContext) -> Result<Response, ViewError> {
-    file(&request).await.map_err(|error| ViewError { message: format!("{}\n", error.message), ..error })
+    let name = request.get("format").unwrap_or("csv");
+    let made = async { file(&request, numbers(&request).await?, name).await };
+    made.await.map_err(|error| ViewError { message: format!("{}\n", error.message), ..error })
 }
 
 /// Looks up a format by the name used in URLs.
@@ -44,8 +45,8 @@ enum Rows {
     Read(std::vec::IntoIter<RecordBatch>),
 }
 
-/// Returns the rows that the URL asks for, and the schema.
-async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> {
+/// Returns the rows that the URL asks for, or their query.
+async fn numbers(request: &RequestContext) -> Result<Numbers, ViewError> {
     // No link has an empty end of the range. A script with an unset variable does, and must not get the default.
     let is_unset = |(key, value): &&(String, String)| matches!(key.as_str(), "from" | "to") && value.is_empty();
     if let Some((end, _)) = request.parameters.iter().find(is_unset) {
@@ -59,11 +60,17 @@ async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> 
         Some(Description { kind: Kind::List(list), .. }) => {
             Statement { language: Language::Sql, text: list.sql("") }.over(&request.range)
         }
-        Some(chart) => match chart_kinds::numbers(request, chart).await? {
-            Numbers::Query(prepared) => *prepared,
-            Numbers::Read(ResultSet { schema, batches, .. }) => return Ok((Rows::Read(batches.into_iter()), schema)),
-        },
+        Some(chart) => return chart_kinds::numbers(request, chart).await,
         None => super::statement(request).over(&request.range),
+    };
+    Ok(Numbers::Query(prepared.into()))
+}
+
+/// Starts the query, if there is one. Also returns the schema.
+async fn rows(request: &RequestContext, numbers: Numbers) -> Result<(Rows, SchemaRef), ViewError> {
+    let prepared = match numbers {
+        Numbers::Query(prepared) => prepared,
+        Numbers::Read(ResultSet { schema, batches, .. }) => return Ok((Rows::Read(batches.into_iter()), schema)),
     };
     let pool = request.site.pool.as_ref().ok_or_else(|| ViewError::new("SQL is not available"))?;
     let streamed = pool.query_stream(request.query_of(&prepared, Query::streamed).await?, watch::Sender::default());
@@ -73,46 +80,18 @@ async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> 
     Ok((Rows::Streamed(Box::new(streamed)), schema))
 }
 
-fn is_severity(field: &Field) -> bool {
-    field.name() == "severity" && (field.data_type().is_integer() || field.data_type().is_string())
-}
-
-/// Returns the schema with severities as text, and all timestamps in `zone`. Written in UTC, midnight in Berlin would
-/// have the date of the day before, and daily totals would look misdated.
-fn for_people(schema: &Schema, zone: &str) -> SchemaRef {
-    let readable = |field: &Arc<Field>| match field.data_type() {
-        DataType::Timestamp(unit, Some(_)) if zone != "UTC" => {
-            Field::clone(field).with_data_type(DataType::Timestamp(*unit, Some(zone.into())))
-        }
-        _ if is_severity(field) => Field::clone(field).with_data_type(DataType::Utf8),
-        _ => Field::clone(field),
-    };
-    let fields = Vec::from_iter(schema.fields().iter().map(readable));
-    Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()))
-}
-
-/// Converts rows to the schema [`for_people`].
-fn with_schema(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, ArrowError> {
-    let mut columns: Vec<ArrayRef> = Vec::new();
-    for (column, field) in batch.columns().iter().zip(schema.fields()) {
-        let mut column = arrow::compute::cast(column, field.data_type())?;
-        if is_severity(field) {
-            let names: StringArray = column.as_string::<i32>().iter().map(|it| it.map(severity_label)).collect();
-            column = Arc::new(names);
-        }
-        columns.push(column);
-    }
-    RecordBatch::try_new(Arc::clone(schema), columns)
-}
-
-async fn file(request: &RequestContext) -> Result<Response, ViewError> {
-    let name = request.get("format").unwrap_or("csv");
+/// Responds with a file in the format that has this `name`.
+pub(in crate::view) async fn file(
+    request: &RequestContext,
+    numbers: Numbers,
+    name: &str,
+) -> Result<Response, ViewError> {
     let unknown = || ViewError::new("format must be csv, spreadsheet, json, ndjson, arrow or parquet");
     let format = format_of(name).ok_or_else(unknown)?;
-    let (rows, schema) = rows(request).await?;
-    let readable = (name == SPREADSHEET).then(|| for_people(&schema, &request.calendar().name()));
+    let (rows, schema) = rows(request, numbers).await?;
+    let readable = (name == SPREADSHEET).then(|| for_people(&schema, request.calendar()));
     let schema = readable.clone().unwrap_or(schema);
-    let (start, extension) = if name == SPREADSHEET { ("\u{feff}", "csv") } else { ("", name) };
+    let (start, extension) = if name == SPREADSHEET { (BYTE_ORDER_MARK, "csv") } else { ("", name) };
     let out = OutputBuffer::starting_with(start);
     let writer = Writer::new(format, &schema, out.clone()).map_err(|error| ViewError::new(error.to_string()))?;
     // An error aborts the transfer, so that a partial file is not mistaken for a complete one.

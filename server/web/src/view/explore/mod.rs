@@ -3,7 +3,7 @@
 //! `result` streams a result as HTML, `schema` lists the tables and functions, `panels` renders these lists, and
 //! `export` writes files. Without scripts the editor is a text area, and submitting the form loads a page with the
 //! result.
-mod export;
+pub(super) mod export;
 mod panels;
 mod result;
 mod schema;

@@ -7,7 +7,7 @@ use super::draft::{self, Draft, Fields, KEEP_RANGE, not_found, refusal};
 use super::form::Purpose;
 use super::import::{check_receivers, receivers};
 use super::threshold::{self, SUGGEST};
-use super::{alert, choices, dashboard, fields, form, owner, pasted};
+use super::{alert, choices, dashboard, form, owner, pasted};
 use crate::part::block;
 use crate::part::chart_kinds::controls;
 use crate::part::save::FOR_DASHBOARD;
@@ -28,6 +28,7 @@ use metlog_reports::chart::{Column, Description, is_search};
 use metlog_reports::dashboard::Panel;
 use metlog_reports::number::counted;
 use metlog_reports::range::{FROM, InvalidRange, Range};
+use metlog_reports::report::Input;
 use metlog_reports::saved::{Error, Kind, Library};
 use metlog_reports::statement::Language;
 use std::time::Duration;
@@ -113,7 +114,7 @@ pub(super) async fn copy(Path(name): Path<String>, library: Library, mut request
     let Some(report) = catalog.find(&name) else { return not_found(&request, Kind::Report, html! {}).into_response() };
     let mut fields = form::fields_of(&report.text).unwrap_or_default();
     fields.set("title", format!("{} (copy)", report.title));
-    for (parameter, text) in report.parameters.iter().zip(fields::read(&report.parameters, &request.parameters).texts) {
+    for (parameter, text) in report.parameters.iter().zip(Input::new(&report.parameters, &request.parameters).texts) {
         fields.set(&format!("parameters.{}.default", parameter.name), text);
     }
     request.open_saved(report.from.as_deref(), report.to.as_deref());
@@ -364,10 +365,10 @@ pub(in crate::view) async fn show(mut request: RequestContext, library: Library,
                 page.card("Alert preview", block::extras("the alert"), preview);
             }
             choices::fill(&request, &mut report.parameters).await;
-            match fields::read(&report.parameters, &[]).fill(&report) {
+            match Input::new(&report.parameters, &[]).fill(&report) {
                 Ok(_) if has_chart => {}
                 Ok(query) => super::add_result(&mut page, "Preview", &report, &request, query, None),
-                Err(error) => page.now(block::error(&error)),
+                Err(error) => page.now(block::error(&error.into())),
             }
         }
         Err(problems) => page.now(html! { section.card #preview {

@@ -1,117 +1,16 @@
-//! Renders a report's parameters as form fields, and parses the input into values.
-use crate::query::ViewError;
+//! Renders a report's parameters as form fields.
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use maud::{Html, html};
-use metlog_reports::chart::{Description, InvalidChart, Kind, Show, Statistic};
-use metlog_reports::parameter::Value;
 pub(in crate::view) use metlog_reports::report::chosen;
-use metlog_reports::report::{ChartKind, Parameter, ParameterType, Report, Summary};
-use metlog_reports::statement::Statement;
+use metlog_reports::report::{Input, NONE_CHOSEN, Parameter, ParameterType};
 
-/// The user's input for a report's parameters.
-pub(in crate::view) struct Typed {
-    /// The text entered for each parameter, or the parameter's default.
-    pub(in crate::view) texts: Vec<String>,
-    /// The parsed values, or the error for the first invalid input.
-    values: Result<Values, ViewError>,
-}
-
-#[derive(Default)]
-struct Values {
-    single: Vec<(String, Value)>,
-    lists: Vec<(String, Vec<Value>)>,
-}
-
-/// A report's query for some values of its parameters.
-pub(in crate::view) struct ReportQuery {
-    pub(in crate::view) statement: Statement,
-    /// The settings of a chart that is defined without SQL, from which `statement` is generated. `None` if the report
-    /// has the text of a query.
-    pub(in crate::view) chart: Option<Description>,
-}
-
-impl Typed {
-    /// Returns a report's query with these values filled in.
-    ///
-    /// # Errors
-    /// If an input is invalid.
-    pub(in crate::view) fn fill(&self, report: &Report) -> Result<ReportQuery, ViewError> {
-        let Values { single, lists } = self.values.as_ref().map_err(ViewError::clone)?;
-        let chart = report.description.as_ref().map(|template| template.fill(single, lists)).transpose()?;
-        let chart = chart.map(|chart| as_chart_type(chart, report)).transpose()?;
-        let statement = match &chart {
-            Some(chart) => chart.outline(),
-            None => metlog_reports::lists::fill(&report.query.with(single), lists),
-        };
-        Ok(ReportQuery { statement, chart })
-    }
-}
-
-/// Adjusts a chart's description to produce the shape of data that the report's chart type needs. For example, lines
-/// need a value for each point in time, and bars need one value for each group.
-fn as_chart_type(chart: Description, report: &Report) -> Result<Description, InvalidChart> {
-    let Some(settings) = &report.chart else { return Ok(chart) };
-    match (&chart.kind, settings.kind) {
-        _ if chart.is_heat_map() => Ok(chart),
-        (Kind::Histogram(_), ChartKind::Heat) => chart.with("show", "heat"),
-        (Kind::Scraped(it), ChartKind::Heat) if it.metric.kind == "histogram" => chart.with("show", "heat"),
-        (Kind::Scraped(_), ChartKind::Heat | ChartKind::None) => chart.with("show", "number"),
-        (Kind::Grouped(_) | Kind::Metric(_) | Kind::Scraped(_), ChartKind::Line | ChartKind::Columns) => {
-            chart.with("show", "time")
-        }
-        (Kind::Grouped(_), ChartKind::Bars) => chart.with("show", "top"),
-        (Kind::Metric(_) | Kind::Scraped(_), ChartKind::Bars) => chart.with("show", "number"),
-        (Kind::Grouped(grouped), ChartKind::Number) if grouped.show != Show::Time => {
-            chart.with("show", "number")?.with("previous", "true")
-        }
-        // Query the total directly instead of adding up the chart's points. That way a user who is active on several
-        // days counts once, and the total of a rate becomes a count.
-        (kind, ChartKind::Number) if settings.summary == Summary::Sum => {
-            let is_rate = match kind {
-                Kind::Metric(metric) => metric.statistics == [Statistic::Rate],
-                Kind::Scraped(metric) => metric.is_rate(),
-                _ => false,
-            };
-            let keeps_rate = !settings.values.is_empty() || !settings.unit.is_empty();
-            let whole = chart.with("show", "number")?;
-            if is_rate && !keeps_rate { whole.with("stat", "count") } else { Ok(whole) }
-        }
-        _ => Ok(chart),
-    }
-}
-
-/// The text that stands for a multi-valued parameter when nothing is chosen. An empty string would be dropped from
-/// links, and the parameter would then revert to its default.
-const NONE_CHOSEN: &str = "\n";
-
-/// Parses the values of `parameters` from name-value pairs, such as a URL's query.
-pub(in crate::view) fn read(parameters: &[Parameter], input: &[(String, String)]) -> Typed {
-    let text = |parameter: &Parameter| {
-        let mut given =
-            input.iter().filter(|(key, _)| *key == parameter.name).map(|(_, value)| value.as_str()).peekable();
-        // A cleared field stays empty rather than reverting to its default.
-        let Some(first) = given.peek().copied() else { return parameter.default.clone() };
-        if !parameter.is_multiple {
-            return first.to_owned();
-        }
-        let all = given.flat_map(chosen).collect::<Vec<_>>().join("\n");
-        if all.is_empty() { NONE_CHOSEN.to_owned() } else { all }
-    };
-    let texts: Vec<String> = parameters.iter().map(text).collect();
-    let values = parameters.iter().zip(&texts).try_fold(Values::default(), |mut values, (parameter, text)| {
-        let found = parameter.values(text).map_err(|why| ViewError::new(format!("{}: {why}", parameter.title)))?;
-        match parameter.is_multiple {
-            true => values.lists.push((parameter.name.clone(), found)),
-            false => values.single.extend(found.into_iter().map(|value| (parameter.name.clone(), value))),
-        }
-        Ok(values)
-    });
-    Typed { texts, values }
+pub(super) fn read<'p>(parameters: &'p [Parameter], input: &[(String, String)]) -> Input<'p> {
+    Input::new(parameters, input)
 }
 
 /// Renders the form with a control for each parameter.
-pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, typed: &Typed) -> Html {
+pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, typed: &Input<'_>) -> Html {
     html! {
         @if !parameters.is_empty() {
             form.fields method="get" action=(request.path) {
@@ -171,6 +70,7 @@ pub(in crate::view) fn field(parameter: &Parameter, name: &str, text: &str) -> H
 mod tests {
     use super::*;
     use metlog_alerts::Rule;
+    use metlog_reports::report::Report;
     use metlog_reports::statement::Language;
 
     /// A parameter's `type` line, and three values as written in a file, each with the expected SQL literal.
@@ -215,7 +115,7 @@ mod tests {
         let report = Report::read("r", text).unwrap_or_else(|problems| panic!("{text}: {problems:?}"));
         let rule = Rule::read("r", text).unwrap().unwrap();
         [
-            read(&report.parameters, &[]).fill(&report).unwrap().statement.text,
+            Input::new(&report.parameters, &[]).fill(&report).unwrap().statement.text,
             rule.statement.with(&rule.parameters).text,
         ]
     }

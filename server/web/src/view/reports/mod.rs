@@ -2,13 +2,15 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `fields`, `choices` | turn parameters into a form, and input into values |
+//! | `fields`, `choices` | turn parameters into a form |
+//! | `by_name` | serves reports to scripts |
 //! | `draw`, `number` | show the result as a chart or as big numbers |
 //! | `edit`, `form`, `pasted` | the report form, which also takes a pasted Prometheus rule |
 //! | `draft`, `dashboard`, `owner` | the code that is shared with dashboards |
 //! | `alert`, `compared`, `threshold` | show a report's rule and its value, and suggest a threshold |
 pub(super) mod alert;
 mod annotations;
+pub(crate) mod by_name;
 pub(super) mod choices;
 mod compared;
 pub(super) mod dashboard;
@@ -37,10 +39,10 @@ use crate::request::{RequestContext, segment};
 use crate::text::{visible, visible_lines};
 use crate::view::page::Page;
 use crate::view::route::Route;
-use axum::extract::Path;
+use axum::extract::{Path, RawQuery};
+use axum::response::{IntoResponse, Redirect, Response};
 use compared::Values;
 use dashboard::{ADD_COPY, ADD_WITH};
-use fields::ReportQuery;
 use maud::{Html, html};
 use metlog_alerts::{Details, Rule};
 use metlog_reports::catalog::{Broken, ReportCatalog};
@@ -48,7 +50,7 @@ use metlog_reports::chart::{self, Column, Description};
 use metlog_reports::dashboard::Panel;
 use metlog_reports::exceptions;
 use metlog_reports::number::counted;
-use metlog_reports::report::{Chart, ChartKind, Report};
+use metlog_reports::report::{Chart, ChartKind, Input, Report, ReportQuery};
 use metlog_reports::saved::{Kind, Library};
 use metlog_reports::statement::{Language, Statement};
 use metlog_reports::tables::table_name;
@@ -56,7 +58,7 @@ use metlog_reports::tables::table_name;
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/reports", list),
-        Route::get("/reports/{name}", show),
+        Route::get("/reports/{name}", show_or_download),
         Route::get("/alerts/rules/{name}", show),
         Route::get("/reports/-/new", edit::new),
         Route::post("/reports/-/new", edit::submit),
@@ -111,6 +113,23 @@ fn broken<'b>(request: &RequestContext, all: impl IntoIterator<Item = &'b Broken
     } }
 }
 
+/// Sends a request with a `format` on to the API, so that a script does not get a page in place of its rows.
+async fn show_or_download(
+    Path(name): Path<String>,
+    RawQuery(query): RawQuery,
+    library: Library,
+    request: RequestContext,
+) -> Response {
+    if request.get("format").is_some() {
+        let catalog = ReportCatalog::with(request.site.reports.as_deref(), &library, &[&name]).await;
+        if catalog.find(&name).is_none_or(|report| report.parameters.iter().all(|it| it.name != "format")) {
+            let url = format!("/api/reports/{}?{}", segment(&name), query.unwrap_or_default());
+            return Redirect::to(&url).into_response();
+        }
+    }
+    show(Path(name), library, request).await.into_response()
+}
+
 async fn show(Path(name): Path<String>, library: Library, mut request: RequestContext) -> Page {
     let catalog = ReportCatalog::with(request.site.reports.as_deref(), &library, &[&name]).await;
     let Some(report) = catalog.find(&name) else {
@@ -140,7 +159,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     let for_chart = owner::for_chart(&request, &library, report);
     let mut parameters = report.parameters.clone();
     choices::fill(&for_chart, &mut parameters).await;
-    let typed = fields::read(&parameters, &request.parameters);
+    let typed = Input::new(&parameters, &request.parameters);
     // The report's alert rule, if any, and the value that the rule compares with its threshold.
     let mut watched = None;
     if let Some(rule) = alert::rule_of(report) {
@@ -169,7 +188,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
             let chosen = parameters.iter().zip(&typed.texts).filter(|(it, text)| it.default.trim() != text.trim());
             let own = chosen.map(|(parameter, text)| (parameter.name.clone(), text.clone())).collect();
             let panel = Panel { parameters: own, ..Panel::default() };
-            page.now(actions(&request, report, &panel, &query));
+            page.now(actions(&request, report, &typed.texts, &panel, &query));
             let Statement { language, text } = &query.statement;
             let shown = html! { section.card { details.sql {
                 summary { (language.title()) }
@@ -183,7 +202,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
                 page.now(html! { p.note { "In SQL, this is the table " code { (visible(&table_name(&name))) } "." } });
             }
         }
-        Err(error) => page.now(block::error(&error)),
+        Err(error) => page.now(block::error(&error.into())),
     }
     if let Some(row) = alert::row(&request, &name) {
         page.now(crate::part::alert::history(&request, &[row]));
@@ -200,8 +219,8 @@ fn origin(report: &Report, rule: Option<&(Rule, Column)>) -> Html {
 }
 
 /// Renders the buttons for editing, copying and downloading a report. The link to Explore passes the time range
-/// separately from the query.
-fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &ReportQuery) -> Html {
+/// separately from the query. `texts` has the input for each parameter.
+fn actions(request: &RequestContext, report: &Report, texts: &[String], panel: &Panel, query: &ReportQuery) -> Html {
     let chart = query.chart.as_ref();
     let read = chart.map(|chart| described::with_its_range(request, chart));
     let read = read.as_ref().unwrap_or(request);
@@ -209,9 +228,13 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Rep
         Some(chart) => chart.statement(&read.range, read.now),
         None => alert::with_its_buckets(report, &query.statement, &request.range),
     };
-    let file = |format: &str| match chart {
-        Some(chart) => described::file(request, chart, format),
-        None => request.link_with_range("/explore/export", &[("format", format), query.pair()]),
+    // The page of an alert has the buckets of its rule, which a run by name does not.
+    let by_name = |format: &str| by_name::link(request, report, texts, format).filter(|_| !alert::is_rule(report));
+    let file = |format: &str| {
+        by_name(format).unwrap_or_else(|| match chart {
+            Some(chart) => described::file(request, chart, format),
+            None => request.link_with_range("/explore/export", &[("format", format), query.pair()]),
+        })
     };
     let copy = request.moved_to(&format!("{}/copy", draft::path(Kind::Report, &report.name)), &[]);
     html! {
@@ -254,7 +277,12 @@ fn add_result(
             // Sending fails if the report has no alert, since nothing then waits for the signal.
             let _ = unmarked.send(());
         }
-        Ok(html! { (found.notes) @if let Some(chart) = found.chart { (chart) } (found.table) })
+        Ok(html! {
+            (found.notes) @if let Some(chart) = found.chart { (chart) } (found.table)
+            @if found.is_source && !shown.name.is_empty() { p.actions {
+                a.button href=(described::address(&asking, &chart::Keys::from_report(&shown.name))) { "Chart these rows" }
+            } }
+        })
     });
     let Some((rule, value)) = watched else { return };
     let request = request.clone();
@@ -273,7 +301,7 @@ fn add_result(
 /// If the chart omits rows or columns, the table is folded below it. If that chart was chosen automatically and marks
 /// no alert, the table replaces it instead.
 pub(super) async fn panel(report: &Report, request: &RequestContext, query: &ReportQuery) -> Result<Html, ViewError> {
-    let ResultParts { notes, chart, table, left_out, is_marked } = run(report, request, query).await?;
+    let ResultParts { notes, chart, table, left_out, is_marked, .. } = run(report, request, query).await?;
     Ok(html! {
         (notes)
         @match (chart, left_out) {
@@ -296,6 +324,8 @@ struct ResultParts {
     left_out: Option<Html>,
     /// True if an alert needs no separate chart, because this chart shows its threshold or there are no rows.
     is_marked: bool,
+    /// True if a chart can take the rows as its source.
+    is_source: bool,
 }
 
 /// Returns the appearance of a chart that is defined by settings instead of SQL. Returns `None` if the report asks for
@@ -322,10 +352,17 @@ async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> 
         && let Some(look) = look(chart, &settings)
     {
         let chart = Some(chart_kinds::draw(request, chart, &look).await?);
-        return Ok(ResultParts { notes: html! {}, chart, table: html! {}, left_out: None, is_marked: false });
+        return Ok(ResultParts {
+            notes: html! {},
+            chart,
+            table: html! {},
+            left_out: None,
+            is_marked: false,
+            is_source: false,
+        });
     }
+    let is_over_time = query.is_over_time;
     let query = &query.statement;
-    let is_over_time = !matches!(settings.kind, ChartKind::None | ChartKind::Bars | ChartKind::Heat);
     // For a report with an alert, run the query as the rule does, so that the chart can show the rule's threshold.
     let charted = alert::charted(report, query, &request.range).filter(|_| is_over_time);
     let query =
@@ -342,7 +379,7 @@ async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> 
             false => "Choose a longer time range, or change the parameters.",
         };
         let table = block::empty("No data in this time range.", advice);
-        return Ok(ResultParts { notes, chart: None, table, left_out: None, is_marked: true });
+        return Ok(ResultParts { notes, chart: None, table, left_out: None, is_marked: true, is_source: false });
     }
     let mut origin = Origin::new(request, query);
     origin.rule = charted.as_ref().map(|(_, rule)| rule);
@@ -369,5 +406,5 @@ async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> 
     let is_marked = drawn.as_ref().is_some_and(|drawn| drawn.is_marked);
     let is_ungrouped = settings.name.is_none() && settings.legend.is_empty() && columns_of(&rows, is_text).is_empty();
     let chart = drawn.map(|drawn| html! { div.picture.ungrouped[is_ungrouped] { (drawn.markup) } });
-    Ok(ResultParts { notes, chart, table, left_out, is_marked })
+    Ok(ResultParts { notes, chart, table, left_out, is_marked, is_source: rows.column("timestamp").is_some() })
 }
