@@ -172,7 +172,7 @@ def test_pagerduty_gets_each_event_once_and_slack_its_pause(start_metlog):
         extra = f'[[alert.receivers]]\nname = "chat"\ntype = "slack"\nurl = "http://{slack.address}/"\n'
         extra += f'[[alert.receivers]]\nname = "pager"\ntype = "pagerduty"\nurl = "http://{pager.address}/v2/enqueue"\n'
         metlog = start_metlog(extra=f'{extra}routing_key = "{key}"\n{ACCESS}', token="root")
-        assert '<option value="chat" selected>' in request(metlog, "/alerts/new").text
+        assert '<option value="" selected>choose a receiver' in request(metlog, "/alerts/new").text
         sql = "select unnest(['a', 'b', 'c']) as service, 1 as n"
         both = {"alert.receiver": "chat", "alert.also": "pager", "alert.severity": "page"}
         submit(metlog, "/alerts/new", RULE | both | {"sql": sql})
