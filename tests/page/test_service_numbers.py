@@ -101,6 +101,23 @@ def test_percentiles_occurred_at_their_weighted_rank_and_agree(metlog):
     assert 3900 in chart(card(metlog, "/traces/services", "95th-percentile-duration"))["values"][0]
 
 
+def test_compared_shares_of_sampled_spans_are_weighted(metlog):
+    start = clock.now_ns() - 60 * 10**9
+    # The first span stands for four, so `pay` is four of the five errors.
+    kinds = [("pay", 2, "ot=th:c"), ("list", 2, ""), ("pay", 0, ""), ("list", 0, "")]
+    spans = [
+        {"traceId": f"{at + 1:032x}", "spanId": f"{at + 1:016x}", "name": name, "traceState": state}
+        | {"status": {"code": code}, "startTimeUnixNano": str(start), "endTimeUnixNano": str(start + 10**6)}
+        for at, (name, code, state) in enumerate(kinds)
+    ]
+    send_otlp(metlog, "traces", {"resourceSpans": [{"resource": resource("shop"), "scopeSpans": [{"spans": spans}]}]})
+    until("the spans", lambda: metlog.one("select count(*) from spans") == 4)
+
+    page = metlog.get("/traces/compare?filter=status%3Derror").decode()
+    [of_pay] = [line for line in page.split("<tr") if ">pay<" in line]
+    assert re.findall(r'<td class="n">([0-9]+)', of_pay) == ["80", "50"]
+
+
 def test_chart_draws_the_previous_period_over_the_range(metlog):
     start = int(clock.now()) // 3600 * 3600 - 3600
     times = [time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(start + at)) for at in [-575, -575, 35]]

@@ -56,7 +56,8 @@ async fn table(request: &RequestContext, source: Source) -> Result<Html, ViewErr
         let advice = format!("For example: {}", example(source));
         return Ok(block::empty(&format!("Choose {plural} to compare with the rest."), &advice));
     }
-    let Differences { all, seen, weight, is_sample, listed } = differences::read(request, source, &among, &selected).await?;
+    let Differences { all, seen, weight, is_sample, listed } =
+        differences::read(request, source, &among, &selected).await?;
     if all.selected == 0 {
         return Ok(block::empty(&format!("No such {plural} in this time range."), ""));
     }

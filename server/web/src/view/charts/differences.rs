@@ -6,6 +6,7 @@
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_read::filter::Filter;
+use metlog_read::sampling::span_weight;
 use metlog_read::service::OF_MESSAGE;
 use metlog_reports::chart::Source;
 use serde::Deserialize;
@@ -22,24 +23,26 @@ pub(super) struct Sides {
     pub(super) rest: u64,
 }
 
-/// One value of a column or a field, with the number of rows on each side that have the value.
+/// One value of a column or a field, with the weight of the rows on each side that have the value.
 pub(super) struct Difference {
     pub(super) key: String,
     pub(super) is_column: bool,
     pub(super) value: String,
-    pub(super) rows: Sides,
+    pub(super) weight: Sides,
 }
 
 pub(super) struct Differences {
     pub(super) all: Sides,
     /// The number of rows that were examined, which is less than `all` in a sample.
     pub(super) seen: Sides,
+    /// How many events those rows stand for. A span that was kept with a probability of 1/10 weighs 10.
+    pub(super) weight: Sides,
     pub(super) is_sample: bool,
     /// The values, with the largest difference first.
     pub(super) listed: Vec<Difference>,
 }
 
-/// A result row: how many rows of each side have a value, and how many rows were examined.
+/// A result row: for each side, the weight of the rows that have a value, and the weight and number of all examined.
 #[derive(Deserialize)]
 struct Counted {
     key: String,
@@ -48,6 +51,8 @@ struct Counted {
     rest: u64,
     all_selected: u64,
     all_rest: u64,
+    seen_selected: u64,
+    seen_rest: u64,
 }
 
 /// Returns the SQL for two parallel lists: the names of a row's columns and fields (its *keys*), and their values.
@@ -94,32 +99,41 @@ pub(super) async fn read(
     // Sample at random. Stored objects are sorted, so the first rows would all be alike.
     let [of_selected, of_rest] = [all.selected, all.rest].map(|rows| SAMPLE / rows.max(1) as f64);
     let [keys, values] = lists(source);
-    // `counts` has how often each pair occurs among the selected rows (`a`) and the rest (`b`). `sized` adds the number
-    // of examined rows on each side, so that the pairs can be ranked by the difference in their shares.
+    let weight = if source == Source::Spans { span_weight(true) } else { "1" };
+    let whole = |column: &str| format!("max(case when key = '{COLUMN}' then {column} end) over ()");
+    let [all_a, all_b, seen_selected, seen_rest] = ["a", "b", "rows_a", "rows_b"].map(whole);
+    // `counts` has the weight of each pair among the selected rows (`a`) and the rest (`b`). `sized` adds the weight
+    // of all examined rows on each side, so that the pairs can be ranked by the difference in their shares.
     let sql = format!(
-        "with pairs as (select case when {selected} then 1 else 0 end as is_selected, \
+        "with pairs as (select case when {selected} then 1 else 0 end as is_selected, {weight} as weight, \
            unnest({keys}) as named, unnest({values}) as value \
            from {from} and random() < case when {selected} then {of_selected:?} else {of_rest:?} end), \
-         counts as (select coalesce(named, '{COLUMN}token') as key, value, sum(is_selected) as a, \
-           sum(1 - is_selected) as b from pairs where value is not null group by 1, 2), \
-         sized as (select *, max(case when key = '{COLUMN}' then a end) over () as all_a, \
-           max(case when key = '{COLUMN}' then b end) over () as all_b from counts) \
-         select key, value, a as selected, b as rest, all_a as all_selected, all_b as all_rest \
+         counts as (select coalesce(named, '{COLUMN}token') as key, value, \
+           round(sum(is_selected * weight))::bigint as a, round(sum((1 - is_selected) * weight))::bigint as b, \
+           sum(is_selected) as rows_a, sum(1 - is_selected) as rows_b \
+           from pairs where value is not null group by 1, 2), \
+         sized as (select *, {all_a} as all_a, {all_b} as all_b, \
+           {seen_selected} as seen_selected, {seen_rest} as seen_rest from counts) \
+         select key, value, a as selected, b as rest, all_a as all_selected, all_b as all_rest, seen_selected, seen_rest \
          from sized where key != '{COLUMN}' \
-         order by round(abs(1.0 * a / greatest(all_a, 1) - 1.0 * b / greatest(all_b, 1)), 9) desc, a desc, key, value \
+         order by round(abs(a / greatest(all_a, 1) - b / greatest(all_b, 1)), 9) desc, a desc, key, value \
          limit {LISTED_MAX}"
     );
     let rows: Vec<Counted> = request.query(&sql).await?.parse()?;
-    let seen = rows.first().map(|row| Sides { selected: row.all_selected, rest: row.all_rest });
+    let seen = rows.first().map(|row| Sides { selected: row.seen_selected, rest: row.seen_rest }).unwrap_or_default();
+    let weight = rows.first().map(|row| Sides { selected: row.all_selected, rest: row.all_rest }).unwrap_or_default();
+
     // Leave out the values whose share is the same on both sides. If the selection covers all rows, there is no other
     // side, so list the selection's values anyway.
-    let differs = |it: &Counted| it.all_rest == 0 || it.selected * it.all_rest != it.rest * it.all_selected;
+    let product = |a: u64, b: u64| u128::from(a) * u128::from(b);
+    let differs =
+        |it: &Counted| it.all_rest == 0 || product(it.selected, it.all_rest) != product(it.rest, it.all_selected);
     let listed = rows.into_iter().filter(differs).map(|Counted { key, value, selected, rest, .. }| Difference {
         is_column: key.starts_with(COLUMN),
         key: key.trim_start_matches(COLUMN).to_owned(),
         value,
-        rows: Sides { selected, rest },
+        weight: Sides { selected, rest },
     });
     let is_sample = of_selected.min(of_rest) < 1.0;
-    Ok(Differences { all, seen: seen.unwrap_or_default(), is_sample, listed: listed.collect() })
+    Ok(Differences { all, seen, weight, is_sample, listed: listed.collect() })
 }
