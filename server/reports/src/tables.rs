@@ -28,10 +28,15 @@ static OWN_TIME: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?i):from\b|:to\b|\bnow\s*\(|\bcurrent_(?:date|timestamp)\b").expect("a constant pattern is valid")
 });
 
+/// Returns true if SQL seems to read a report or a CSV file.
+pub fn reads_reports(sql: &str) -> bool {
+    TABLE.is_match(sql)
+}
+
 /// Returns true if SQL names no time of its own, and seems to read a report. It then counts as using `:from` and `:to`,
 /// which it passes on to that report.
 pub fn passes_range_on(sql: &str) -> bool {
-    TABLE.is_match(sql) && !OWN_TIME.is_match(sql)
+    reads_reports(sql) && !OWN_TIME.is_match(sql)
 }
 
 /// Returns how SQL names a report, without quotes if that is possible.
@@ -236,7 +241,7 @@ fn rows_of(report: &Report, call: &ReportCall, now: Micros) -> Result<ReportRows
         || used.iter().any(|name| ["from", "bucket"].contains(name));
     let Ends { start, end } = ends(report, call, calendar, now)?;
     let needs_start =
-        needs_start || if end.is_some() { TABLE.is_match(&query.statement.text) } else { used.contains(&"to") };
+        needs_start || if end.is_some() { reads_reports(&query.statement.text) } else { used.contains(&"to") };
     if needs_start && start.is_none() {
         let call = format!("{}(from => '-30d')", table_name(&report.name));
         return Err(invalid(format!(
