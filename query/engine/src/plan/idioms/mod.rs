@@ -26,7 +26,8 @@ use std::ops::ControlFlow;
 /// # Errors
 /// [`crate::ErrorKind::Sql`] if one of Hive's functions has the wrong arguments, or for one of the [`mistakes`].
 pub(crate) fn translate(sql: &mut impl VisitMut) -> Result<(), Error> {
-    walk::sql::visit_mut(sql, &mut Idioms).break_value().map_or(Ok(()), Err)
+    let mut idioms = Idioms::default();
+    walk::sql::visit_mut(sql, &mut idioms).break_value().map_or_else(|| idioms.mistakes.finish(), Err)
 }
 
 /// Returns the zero-based index of the column that a number stands for, as in `ORDER BY 2`.
@@ -61,10 +62,18 @@ fn stop_on_error(outcome: Result<(), Error>) -> ControlFlow<Error> {
     outcome.err().map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
-struct Idioms;
+#[derive(Default)]
+struct Idioms {
+    mistakes: mistakes::Mistakes,
+}
 
 impl VisitorMut for Idioms {
     type Break = Error;
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
+        self.mistakes.note_aliases(select);
+        ControlFlow::Continue(())
+    }
 
     fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
         if select.flavor == SelectFlavor::FromFirstNoSelect {
@@ -103,7 +112,7 @@ impl VisitorMut for Idioms {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        stop_on_error(mistakes::check(expr))
+        stop_on_error(self.mistakes.check(expr))
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
