@@ -47,6 +47,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("files", NOTEBOOK, "benches/pipeline/bench_files.py", &[]),
     ("search", Tool::Python("search"), "benches/query/bench_search.py", &["--binary"]),
     ("charts", PYTHON, "benches/query/bench_charts.py", &["--binary"]),
+    ("tables", NOTEBOOK, "benches/query/bench_tables.py", &["--binary"]),
     ("pages", PYTHON, "benches/query/bench_pages.py", &["--binary"]),
     ("patterns", PYTHON, "benches/query/bench_patterns.py", &["--binary"]),
     ("words", PYTHON, "benches/query/bench_words.py", &["--binary"]),

@@ -69,6 +69,8 @@ cargo xtask bench [--binary FILE] [--objects N] [--parts NAME] scale
 cargo xtask bench [--binary FILE] shards     merging the trace index of 100 hosts, and finding traces in it
 cargo xtask bench [--binary FILE] [--million N] [--turns N] charts
                                              each kind of chart over a week of events
+cargo xtask bench [--binary FILE] [--million N] [--turns N] tables
+                                             a year's revenue through a report and a CSV file, beside DuckDB, and from a kept table
 cargo xtask bench [--binary FILE] [--fluent-bit FILE] host
                                              a listener idle, under a steady load, and flooded in 64 MiB; needs root
 cargo xtask bench [--binary FILE] stalls     delays of intake at 300,000 messages a second with 100,000 series
