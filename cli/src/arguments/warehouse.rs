@@ -10,11 +10,12 @@ pub(super) const COMPACT_HELP: &str = "Examples:
   metlog compact --config metlog.toml --dry-run
 
 It is safe while listeners and queries run, and can be interrupted. It deletes the originals that it has merged, unless
-the warehouse is set to keep them. Only a configuration file can make it delete rows.";
+the warehouse is set to keep them. Only a configuration file, or the `keep` of a schedule, can make it delete rows.";
 
 pub(super) const DELETE_HELP: &str = "Examples:
   metlog delete --config metlog.toml --table messages --where \"fields['user'] = 'u-17'\"
   metlog delete --warehouse s3://logs/metlog --table spans --where \"service = 'test'\" --yes
+  metlog delete --config metlog.toml --table kept.revenue --containing ann@example.org
 
 If it is interrupted, run the same command again.";
 
@@ -23,6 +24,14 @@ pub(super) const VERIFY_HELP: &str = "Examples:
   metlog verify --warehouse s3://logs/metlog --table spans --from -7d --repair
 
 It is safe while listeners, queries and compactors run. Without --repair or --accept-loss, it writes nothing.";
+
+/// The value of `--table`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum TableName {
+    Stored(Table),
+    /// A kept table, by its name without the schema.
+    Kept(String),
+}
 
 /// The warehouse to change.
 #[derive(Debug, Args)]
@@ -52,9 +61,9 @@ pub(crate) struct CompactOptions {
 pub(crate) struct DeleteOptions {
     #[command(flatten)]
     pub target: WarehouseOptions,
-    /// The table to erase rows from.
+    /// The table to erase rows from, such as messages or kept.revenue.
     #[arg(long, value_parser = table)]
-    pub table: Table,
+    pub table: TableName,
     /// The rows to erase, as an SQL condition.
     #[arg(long = "where", value_name = "SQL", allow_hyphen_values = true, required_unless_present = "containing")]
     pub condition: Option<String>,
@@ -80,7 +89,7 @@ pub(crate) struct VerifyOptions {
     pub target: WarehouseOptions,
     /// Read only this table; can be repeated.
     #[arg(long, value_parser = table)]
-    pub table: Vec<Table>,
+    pub table: Vec<TableName>,
     /// Skip the hours before this time, such as -7d, 2026-01-02 or 2026-01-02T03:00:00Z.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time)]
     pub from: Option<i64>,
@@ -99,6 +108,10 @@ pub(super) fn time(text: &str) -> Result<i64, String> {
     metlog_reports::range::moment(text, chrono::Utc::now().timestamp_micros())
 }
 
-fn table(name: &str) -> Result<Table, InvalidValue> {
-    Table::from_name(name).ok_or_else(|| InvalidValue::UnknownName { names: Table::ALL.map(Table::name).to_vec() })
+fn table(name: &str) -> Result<TableName, InvalidValue> {
+    if let Some((metlog_kept::SCHEMA, name)) = name.split_once('.') {
+        return Ok(TableName::Kept(metlog_kept::table_name(name)));
+    }
+    let names = || [&Table::ALL.map(Table::name)[..], &["kept.NAME"]].concat();
+    Table::from_name(name).map(TableName::Stored).ok_or_else(|| InvalidValue::UnknownName { names: names() })
 }

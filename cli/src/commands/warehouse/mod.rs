@@ -4,6 +4,7 @@
 pub(crate) mod compact;
 pub(crate) mod delete;
 pub(crate) mod verify;
+mod verify_kept;
 pub(crate) mod worker;
 
 use crate::arguments::{AddressOptions, WarehouseOptions};
@@ -85,8 +86,14 @@ fn open(options: &WarehouseOptions, writes: bool, runtime: &Runtime) -> Result<O
     Ok(Opened { compactor, store, config, bar, emptiness })
 }
 
-fn failed(error: metlog_compactor::Error) -> Failure {
+fn failed(error: impl std::error::Error + 'static) -> Failure {
     Failure::failed(with_causes(&error))
+}
+
+/// The failure for a `--table` that is none of these kept tables.
+fn no_kept_table(name: &str, names: &[String]) -> Failure {
+    let names = if names.is_empty() { "none".to_owned() } else { format!("kept.{}", names.join(", kept.")) };
+    Failure::usage(format!("--table: there is no table kept.{name}; the warehouse has {names}"))
 }
 
 /// Prints the lost objects that the compactor knows of, and fails if there are any.

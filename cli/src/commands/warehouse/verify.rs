@@ -1,12 +1,13 @@
 //! `metlog verify`: checks the warehouse for objects that are damaged or missing, or whose rows are there twice
 //! (doubled), and repairs them on request.
-use super::{Opened, failed, open, runtime};
-use crate::arguments::VerifyOptions;
+use super::{Opened, failed, open, runtime, verify_kept};
+use crate::arguments::{TableName, VerifyOptions};
 use crate::commands::print;
 use crate::failure::Failure;
 use crate::output::plural::{counted, grouped};
 use indicatif::{HumanBytes, ProgressStyle};
 use metlog_compactor::{Defect, Event, Finding, FindingOutcome, Scope};
+use metlog_kept::Kept;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, TIMESTAMP_END};
 use std::ops::Range;
@@ -19,7 +20,7 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Failure> {
     let scope = scope(options)?;
     let runtime = runtime()?;
     let writes = scope.repairs || scope.accepts_losses;
-    let Opened { mut compactor, bar, emptiness, .. } = open(&options.target, writes, &runtime)?;
+    let Opened { mut compactor, store, bar, emptiness, .. } = open(&options.target, writes, &runtime)?;
     // A location that looks empty may be a wrong path, or a warehouse that has lost all its objects. So do not fail
     // yet. Verify it without writing anything, and report it as empty only if nothing is found missing.
     let emptiness = emptiness.map_or(Ok(()), Err);
@@ -41,10 +42,15 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Failure> {
         }
     };
     let looking = Scope { repairs: false, accepts_losses: false, ..scope.clone() };
-    let result = runtime.block_on(compactor.verify(if emptiness.is_ok() { &scope } else { &looking }, &mut on_event));
+    let scope = if emptiness.is_ok() { &scope } else { &looking };
+    let result = runtime.block_on(async {
+        let mut totals = compactor.verify(scope, &mut on_event).await.map_err(failed)?;
+        verify_kept::run(&Kept::from(store), &options.table, scope, &mut totals, &mut on_event).await?;
+        Ok::<_, Failure>(totals)
+    });
     bar.finish_and_clear();
     printed?;
-    let totals = result.map_err(failed)?;
+    let totals = result?;
     if outcomes.is_empty() {
         emptiness?;
     }
@@ -84,7 +90,7 @@ fn scope(options: &VerifyOptions) -> Result<Scope, Failure> {
     if from >= to {
         return Err(Failure::usage("--from must be before --to"));
     }
-    let is_wanted = |table: &Table| options.table.is_empty() || options.table.contains(table);
+    let is_wanted = |table: &Table| options.table.is_empty() || options.table.contains(&TableName::Stored(*table));
     Ok(Scope {
         tables: Table::ALL.into_iter().filter(is_wanted).collect(),
         hours: Hour::of(from)..Hour(Hour::of(to - 1).0 + 1),
@@ -111,7 +117,7 @@ fn describe(finding: &Finding) -> String {
     };
     let hours = finding.hours.as_ref().map_or_else(|| "any hour".to_owned(), span);
     let rows = finding.rows.map_or_else(|| "rows unknown".to_owned(), |rows| counted(rows, "row"));
-    let has_rows = !["saved/", "_owners/"].iter().any(|directory| finding.key.starts_with(directory));
+    let has_rows = !["saved/", "kept/", "_owners/"].iter().any(|directory| finding.key.starts_with(directory));
     let extent = if has_rows { format!("{hours}, {rows}; ") } else { String::new() };
     let reason = metlog_read::escape(&finding.reason);
     format!("{defect}: {}\n  {extent}{reason}; {outcome}\n", metlog_read::escape(&finding.key))

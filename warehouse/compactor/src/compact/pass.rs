@@ -10,7 +10,7 @@
 //!
 //! 1. checks that no object is missing that a listener has stored, and merges the trace index;
 //! 2. applies the size cap;
-//! 3. *sweeps*: expires the data that belongs to no hour, in the unknown partition and the trace index;
+//! 3. *sweeps*: expires the data that belongs to no hour, in the unknown partition, the trace index and kept tables;
 //! 4. stores message counts, combines each quiet day's small objects into one (see `daily`), and writes the status.
 //!
 //! If one table fails, the error is reported and the pass goes on with the other tables. A *background* pass is one
@@ -160,6 +160,9 @@ impl Compactor {
                 let outcome = self.exporter().delete_unused_links(*table).await;
                 self.or_report(*table, outcome, &mut report);
             }
+        }
+        if sweeps {
+            Box::pin(self.context.expire_kept(mode, &mut report)).await;
         }
         if mode != Mode::DryRun {
             if floor > 0 || sweeps || !cap.to_sweep.is_empty() {

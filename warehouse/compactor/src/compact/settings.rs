@@ -192,6 +192,12 @@ impl Cutoffs {
         &self.rules
     }
 
+    /// Returns each rule's filter with its cutoff, and then the empty filter with the cutoff of all other rows.
+    pub(super) fn in_order(&self) -> impl Iterator<Item = (String, i64)> {
+        let rules = self.rules.iter().map(|(rule, cutoff)| (rule.filter().to_string(), *cutoff));
+        rules.chain([(String::new(), self.default)])
+    }
+
     /// Returns what decides about each row.
     pub(super) fn decide(&self, rows: &RecordBatch) -> Result<Vec<Decision>, ArrowError> {
         let times = times(self.table, rows)?;

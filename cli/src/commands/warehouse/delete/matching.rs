@@ -1,5 +1,5 @@
 //! Decides which rows `metlog delete` erases, and collects what it must know before it asks.
-use super::search::{Search, rows_with};
+use super::search::{Search, in_column, rows_with};
 use super::series;
 use crate::arguments::DeleteOptions;
 use crate::failure::Failure;
@@ -11,6 +11,7 @@ use arrow::util::display::{ArrayFormatter, FormatOptions};
 use metlog_compactor::RowFilter;
 use metlog_engine::Condition;
 use metlog_engine::output::escape;
+use metlog_kept::Selector;
 use metlog_store::flush::ErasedSeries;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -36,8 +37,12 @@ impl From<Condition> for Matching {
 }
 
 impl Matching {
-    pub(super) fn from_options(options: &DeleteOptions) -> Result<Matching, Failure> {
-        let condition = Condition::new(options.table, options.condition.as_deref().unwrap_or("true"))
+    /// `compile` makes a condition on the table's rows.
+    pub(super) fn from_options(
+        options: &DeleteOptions,
+        compile: impl FnOnce(&str) -> Result<Condition, metlog_engine::Error>,
+    ) -> Result<Matching, Failure> {
+        let condition = compile(options.condition.as_deref().unwrap_or("true"))
             .map_err(|error| Failure::usage(format!("--where: {error}")))?;
         let containing = options.containing.as_deref().map(|text| Search::new([text])).transpose();
         let containing = containing.map_err(|error| Failure::usage(format!("--containing: {error}")))?;
@@ -69,6 +74,18 @@ impl Matching {
 impl RowFilter for Matching {
     fn matches(&self, rows: &RecordBatch) -> Result<BooleanArray, ArrowError> {
         Ok(self.select(rows)?.0.into())
+    }
+}
+
+impl Selector for Matching {
+    fn matches(&self, rows: &RecordBatch) -> Result<BooleanArray, ArrowError> {
+        RowFilter::matches(self, rows)
+    }
+
+    fn deciding_columns(&self, row: &RecordBatch) -> BTreeSet<String> {
+        let columns = row.schema_ref().fields().iter().zip(row.columns());
+        let with_text = columns.filter(|(_, values)| in_column(values, &mut |value| self.has_text(value)).value(0));
+        with_text.map(|(field, _)| field.name()).chain(self.condition.columns()).cloned().collect()
     }
 }
 

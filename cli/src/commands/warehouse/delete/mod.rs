@@ -1,12 +1,14 @@
 //! `metlog delete`: erases the rows that match a condition, and what alerts and silences have of them.
 mod journals;
+mod kept;
 mod matching;
 mod search;
 mod series;
 
 use super::{Opened, check, failed, open, runtime};
-use crate::arguments::DeleteOptions;
+use crate::arguments::{DeleteOptions, TableName};
 use crate::commands::print;
+use crate::config::Config;
 use crate::failure::Failure;
 use crate::output::logs;
 use crate::output::plural::counted;
@@ -14,13 +16,15 @@ use journals::Journals;
 use matching::{Matching, Notes, Survey};
 use metlog_alerts::{StoredSilences, announce_erasure};
 use metlog_engine::Condition;
+use metlog_kept::Kept;
 use metlog_model::table::Table;
+use metlog_reports::report::CsvFile;
 use metlog_runtime::error::with_causes;
 use metlog_store::LISTING_REUSE_TIME;
 use metlog_store::flush::ErasedSeries;
 
-const OUT_OF_REACH: &str = "Not erased:
-  - what HTTP and Kafka sinks have delivered, what carbon has or is about to get, and sent notifications
+const OUT_OF_REACH: &str =
+    "  - what HTTP and Kafka sinks have delivered, what carbon has or is about to get, and sent notifications
   - backups, and the queries' cache on disk
   - what a bucket keeps by versioning or soft delete, which Google Cloud Storage has on for seven days by default
 ";
@@ -31,8 +35,14 @@ const OUT_OF_REACH: &str = "Not erased:
 /// Exit code 2 if the condition is invalid. Exit code 1 if the location is not a warehouse, the user declines, or some
 /// matching rows may be left.
 pub(crate) fn run(options: &DeleteOptions) -> Result<(), Failure> {
-    let table = options.table;
-    let matching = Matching::from_options(options)?;
+    match &options.table {
+        TableName::Stored(table) => erase_stored(*table, options),
+        TableName::Kept(name) => kept::erase(name, options),
+    }
+}
+
+fn erase_stored(table: Table, options: &DeleteOptions) -> Result<(), Failure> {
+    let matching = Matching::from_options(options, |sql| Condition::new(table, sql))?;
     let runtime = runtime()?;
     // Even a dry run writes, since it asks the listeners to store their rows.
     let Opened { mut compactor, store, config, bar, emptiness } = open(&options.target, true, &runtime)?;
@@ -53,7 +63,7 @@ pub(crate) fn run(options: &DeleteOptions) -> Result<(), Failure> {
     let notes = survey.into_notes();
     let is_erased = |term: &str| notes.disappears(term) || (options.condition.is_none() && matching.has_text(term));
     let silence_count = silences.as_ref().map_or(0, |silences| silences.count(&is_erased));
-    print(&describe_findings(options, count.erased_rows, &notes, silence_count))?;
+    print(&describe_findings(options, table.name(), count.erased_rows, &notes, silence_count))?;
     if options.dry_run {
         return check_reach(&journals, &problems).and(check(&count));
     }
@@ -94,16 +104,25 @@ pub(crate) fn run(options: &DeleteOptions) -> Result<(), Failure> {
         std::thread::sleep(LISTING_REUSE_TIME);
     }
 
+    let kept = runtime.block_on(kept::describe_others(&Kept::from(store.clone()), options, &mut problems));
+
     let report = result.map_err(failed)?;
-    print(&format!("erased {}\n{OUT_OF_REACH}", counted(report.erased_rows, "row")))?;
+    print(&describe_outcome(report.erased_rows, &kept, &config))?;
     check_reach(&journals, &problems).and(check(&report))?;
     // If the count found nothing but could not read some object, that object may have matching rows, and they were not
     // erased. So report the count's errors.
     if is_approved { Ok(()) } else { check(&count) }
 }
 
-fn describe_findings(options: &DeleteOptions, rows: u64, notes: &Notes<'_>, silences: u64) -> String {
-    let mut text = format!("found {} in {}\n", counted(rows, "matching row"), options.table.name());
+/// `tables` has a line for each table that may still have something of the rows.
+fn describe_outcome(erased_rows: u64, tables: &str, config: &Config) -> String {
+    let files = config.web.reports.as_deref().map(CsvFile::all_in).unwrap_or_default();
+    let files: String = files.iter().map(|file| format!("  - the file {}\n", file.path.display())).collect();
+    format!("erased {}\nNot erased:\n{tables}{files}{OUT_OF_REACH}", counted(erased_rows, "row"))
+}
+
+fn describe_findings(options: &DeleteOptions, table: &str, rows: u64, notes: &Notes<'_>, silences: u64) -> String {
+    let mut text = format!("found {} in {table}\n", counted(rows, "matching row"));
     // With `--yes`, the output probably goes to a log, which must not keep a copy of the erased data.
     if !options.yes {
         text += &notes.examples.concat();
@@ -120,10 +139,14 @@ fn describe_findings(options: &DeleteOptions, rows: u64, notes: &Notes<'_>, sile
 
 /// Prints the places that the erasure could not reach, and fails if there are any.
 fn check_reach(journals: &Journals<'_>, others: &[String]) -> Result<(), Failure> {
-    if journals.problems.is_empty() && others.is_empty() {
+    fail_on(&Vec::from_iter(journals.problems.iter().chain(others).cloned()))
+}
+
+fn fail_on(problems: &[String]) -> Result<(), Failure> {
+    if problems.is_empty() {
         return Ok(());
     }
-    journals.problems.iter().chain(others).for_each(|problem| logs::say_failure(problem));
+    problems.iter().for_each(|problem| logs::say_failure(problem));
     Err(Failure::failed("matching rows may be left; mend the above, then run this again"))
 }
 

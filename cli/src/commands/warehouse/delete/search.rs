@@ -117,7 +117,7 @@ fn in_any(columns: &[ArrayRef], length: usize, predicate: &mut dyn FnMut(&str) -
     columns.iter().fold(BooleanBuffer::new_unset(length), |found, column| &found | &in_column(column, predicate))
 }
 
-fn in_column(column: &dyn Array, predicate: &mut dyn FnMut(&str) -> bool) -> BooleanBuffer {
+pub(super) fn in_column(column: &dyn Array, predicate: &mut dyn FnMut(&str) -> bool) -> BooleanBuffer {
     let (items, offsets): (&dyn Array, &[i32]) = match column.data_type() {
         DataType::Utf8 => return column.as_string::<i32>().iter().map(|it| it.is_some_and(&mut *predicate)).collect(),
         DataType::Struct(_) => return in_any(column.as_struct().columns(), column.len(), predicate),

@@ -14,6 +14,7 @@
 //! the entries of the trace index.
 pub(super) mod cap;
 pub(super) mod counts;
+mod kept;
 pub(super) mod remaining;
 pub(super) mod sweep;
 
@@ -62,6 +63,7 @@ impl Expirer<'_> {
             _ if objects.is_empty() => Ok(Due::Nothing),
             Removal::Nothing => Ok(Due::Nothing),
             Removal::WholeHour => {
+                self.note_expiry().await?;
                 state.merged.retain(|merged| merged.state != State::Copy && !merged.is_held_back());
                 state.merged.iter_mut().for_each(|merged| merged.sides.clear());
                 state.checked_rules = None;
@@ -77,6 +79,13 @@ impl Expirer<'_> {
                 self.find_rows(manifest, hour, objects).await
             }
         }
+    }
+
+    async fn note_expiry(&self) -> Result<()> {
+        if self.task.mode == Mode::DryRun {
+            return Ok(());
+        }
+        Box::pin(self.context.note_expiry(self.table, &self.task.cutoffs)).await
     }
 
     /// In an erasure, lets each held-back copy replace its inputs at once if the inputs have rows to erase.
@@ -134,6 +143,7 @@ impl Expirer<'_> {
             let metas = matching.into_iter().map(|(meta, _)| meta).collect();
             note_traces(context, table, hour.into(), metas, filter, self.report).await?;
         } else if task.mode != Mode::DryRun {
+            self.note_expiry().await?;
             counting.log(hour);
         }
         Ok(Due::Rows(inputs))

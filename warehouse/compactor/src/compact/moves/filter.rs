@@ -88,6 +88,9 @@ impl Mover<'_> {
         if task.mode == Mode::DryRun {
             finished.extend(batch.sources.into_iter().map(|source| source.listed.path));
         } else {
+            if task.erase.is_none() {
+                Box::pin(self.context.note_expiry(table, &task.cutoffs)).await?;
+            }
             Box::pin(self.move_remaining(table, task, manifest, batch, report)).await?;
         }
         report.erased_rows += erased_rows;

@@ -128,6 +128,9 @@ impl Compactor {
         for table in Table::ALL {
             let cutoffs = self.context.cutoffs(table, floor);
             self.room_maker().delete_due(table, &cutoffs, None, room).await?;
+            if !cutoffs.is_empty() {
+                Box::pin(self.context.note_expiry(table, &cutoffs)).await?;
+            }
         }
         Ok(())
     }
