@@ -174,7 +174,7 @@ fn with_plain_names(annotations: &Value) -> Map<String, Value> {
 }
 
 /// Returns true for control characters, and for the characters that change the direction of the following text.
-fn is_unprintable(c: char) -> bool {
+pub(crate) fn is_unprintable(c: char) -> bool {
     c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
@@ -269,6 +269,11 @@ fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
 pub(crate) fn for_slack(url: &str, group: &Group) -> Value {
     let (mut lines, link) = lines_and_link(url, group);
     lines.push(link);
+    slack_message(&lines)
+}
+
+/// Returns a message for Slack in which nothing is markup.
+pub(crate) fn slack_message(lines: &[String]) -> Value {
     // Slack reads `<…>` as a mention or a link.
     let text = lines.join("\n").replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     json!({ "text": text, "mrkdwn": false, "unfurl_links": false })
@@ -286,7 +291,8 @@ pub(crate) fn for_teams_together(url: &str, groups: &[Group]) -> Value {
     teams_card(&lines, &format!("{url}/alerts"))
 }
 
-fn teams_card(lines: &[String], link: &str) -> Value {
+/// Returns a message for Teams with a button for the link.
+pub(crate) fn teams_card(lines: &[String], link: &str) -> Value {
     // A `RichTextBlock` is not interpreted as Markdown, unlike a `TextBlock`.
     let paragraph = |text: &str| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": text }] });
     let mut body = Vec::new();

@@ -4,6 +4,7 @@
 //! PagerDuty is a service that *pages*, that is, calls whoever is on duty. An alert pages if it is newly firing with
 //! the severity `page` or `critical`.
 mod mail;
+pub(crate) mod result;
 mod smtp;
 
 use crate::payload::{for_alertmanager, for_pagerduty, for_slack, for_teams, for_teams_together, for_webhook};

@@ -77,6 +77,15 @@ impl ParsedFiles {
         self.0.lock().values().flat_map(|file| file.rules.groups.iter().cloned()).collect()
     }
 
+    /// Returns the name of each report's file, as of the same time, with the text if that contains `word`.
+    pub(crate) fn texts_with(&self, word: &str) -> BTreeMap<String, Option<String>> {
+        let text = |file: &ParsedFile| {
+            str::from_utf8(file.bytes.as_ref()?).ok().filter(|text| text.contains(word)).map(str::to_owned)
+        };
+        let files = self.0.lock();
+        files.iter().filter(|(path, _)| !is_rule_file(path)).map(|(path, file)| (name_of(path), text(file))).collect()
+    }
+
     /// Does what [`read_folder`] does.
     pub(crate) fn read(&self, folder: &Path) -> std::io::Result<Rules> {
         let mut rules = Rules::default();

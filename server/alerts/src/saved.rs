@@ -6,6 +6,7 @@ use crate::rules::{RULES_MAX, Rules};
 use crate::state::{PresentScope, Scope};
 use metlog_engine::Permissions;
 use metlog_reports::incidents;
+use metlog_reports::report::schedule;
 use metlog_reports::saved::{Item, Kind, Library, Origin};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,7 +121,14 @@ impl SavedRules {
         }
     }
 
-    async fn refresh(&self) {
+    /// Returns the reports of the last listing whose texts contain `word`, or `None` if no listing has succeeded.
+    pub(crate) fn items_with(&self, word: &str) -> Option<Vec<Item>> {
+        let has_word = |item: &&Item| item.text.as_ref().is_ok_and(|text| text.contains(word));
+        Some(self.loaded.lock().items.as_ref()?.iter().filter(has_word).cloned().collect())
+    }
+
+    /// Lists the library, unless a remote one was listed a short while ago.
+    pub(crate) async fn refresh(&self) {
         let changes = self.library.changes();
         let interval = self.loaded.lock().remote_interval();
         let is_fresh = |(at, seen): (Instant, u64)| seen == changes && at.elapsed() < interval;
@@ -130,8 +138,9 @@ impl SavedRules {
         let listed = self.library.list(Kind::Report).await;
         let mut loaded = self.loaded.lock();
         loaded.listed = Some((Instant::now(), changes));
-        // Most reports have no `[alert]`, and need not be parsed each time that the rules are read.
-        let may_be_rule = |item: &Item| item.text.as_ref().map_or(true, |text| text.contains("alert"));
+        // Most reports have no `[alert]` or `[schedule]`, and need not be parsed each time that the rules are read.
+        let may_run = |text: &String| text.contains("alert") || text.contains(schedule::KEY);
+        let may_be_rule = |item: &Item| item.text.as_ref().map_or(true, may_run);
         match listed {
             Ok(items) => {
                 loaded.items = Some(items.into_iter().filter(may_be_rule).collect());

@@ -50,6 +50,12 @@ pub(crate) fn stride(seconds: i64) -> i64 {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Calendar(Option<Tz>);
 
+impl PartialEq for Calendar {
+    fn eq(&self, other: &Calendar) -> bool {
+        self.name() == other.name()
+    }
+}
+
 impl Calendar {
     /// Returns the calendar of a zone such as `Asia/Tokyo`, or `None` if the zone is unknown.
     pub fn from_name(name: &str) -> Option<Calendar> {

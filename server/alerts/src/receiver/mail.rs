@@ -11,11 +11,12 @@
 //!
 //! A *session* is one SMTP connection, in which one mail is sent. A slow session keeps running in the background, and a
 //! retry collects its result instead of sending again.
+use super::result::Attachment;
 use super::smtp::{Answers, Rejection, Server};
 use crate::payload::{Mail, for_mail, news};
 use crate::state::Group;
-use lettre::message::header::{HeaderName, HeaderValue};
-use lettre::message::{Mailbox, SinglePart};
+use lettre::message::header::{ContentTransferEncoding, ContentType, HeaderName, HeaderValue};
+use lettre::message::{Body, Mailbox, MultiPart, SinglePart};
 use lettre::{Address, Message};
 use metlog_read::receiver::MailConfig;
 use metlog_reports::distinct::distinct;
@@ -93,7 +94,7 @@ pub(super) struct Mailer {
     server: Arc<Server>,
     from: Mailbox,
     to: Vec<Mailbox>,
-    /// The partly delivered notification of each rule, by the rule's name.
+    /// The partly delivered mail of each topic, such as a rule's name.
     unfinished: Mutex<BTreeMap<String, Progress>>,
 }
 
@@ -111,9 +112,21 @@ impl Mailer {
 
     /// Sends a notification to the recipients who do not have it yet.
     pub(super) async fn send(&self, external_url: &str, group: &Group) -> Result<(), MailError> {
-        let mut progress = self.resume(group);
-        if let Err(error) = self.advance(&mut progress, for_mail(external_url, group)).await {
-            self.unfinished.lock().insert(group.rule.clone(), progress);
+        self.deliver(&group.rule, news(group), for_mail(external_url, group), None).await
+    }
+
+    /// Sends a mail to the recipients who do not have it yet. A retry has the same `news`. A mail with other news
+    /// replaces an unfinished one with the same `topic`.
+    pub(super) async fn deliver(
+        &self,
+        topic: &str,
+        news: String,
+        mail: Mail,
+        attachment: Option<&Attachment>,
+    ) -> Result<(), MailError> {
+        let mut progress = self.resume(topic, news);
+        if let Err(error) = self.advance(&mut progress, mail, attachment).await {
+            self.unfinished.lock().insert(topic.to_owned(), progress);
             return Err(error);
         }
         match progress.permanent_error {
@@ -130,9 +143,8 @@ impl Mailer {
     ///
     /// If the mail replaces an unfinished one, which some recipients may have seen, that mail's ID goes into the digest
     /// too. Otherwise a correction that repeats an even earlier mail could be hidden.
-    fn resume(&self, group: &Group) -> Progress {
-        let news = news(group);
-        let replaced_id = match self.unfinished.lock().remove(&group.rule) {
+    fn resume(&self, topic: &str, news: String) -> Progress {
+        let replaced_id = match self.unfinished.lock().remove(topic) {
             Some(progress) if progress.news == news => return progress,
             replaced => replaced.map(|progress| progress.message_id),
         };
@@ -144,10 +156,17 @@ impl Mailer {
     }
 
     /// Starts a session and waits for the result. If a slow session is still running, only checks whether it has ended.
-    async fn advance(&self, progress: &mut Progress, mail: Mail) -> Result<(), MailError> {
+    async fn advance(
+        &self,
+        progress: &mut Progress,
+        mail: Mail,
+        attachment: Option<&Attachment>,
+    ) -> Result<(), MailError> {
         let (mut session, wait_max) = match progress.session.take() {
             Some(session) => (session, Duration::ZERO),
-            None => (self.start_session(progress, mail)?, SESSION_TIMEOUT),
+            None => {
+                (self.start_session(progress, self.message(mail, attachment, &progress.message_id)?)?, SESSION_TIMEOUT)
+            }
         };
         let Ok(answers) = timeout(wait_max, &mut session).await else {
             progress.session = Some(session);
@@ -156,8 +175,8 @@ impl Mailer {
         progress.record(answers.map_err(local_failure)?)
     }
 
-    fn start_session(&self, progress: &Progress, mail: Mail) -> Result<oneshot::Receiver<Answers>, MailError> {
-        let message = self.message(mail, &progress.message_id)?.formatted();
+    fn start_session(&self, progress: &Progress, message: Message) -> Result<oneshot::Receiver<Answers>, MailError> {
+        let message = message.formatted();
         let server = Arc::clone(&self.server);
         let from = self.from.email.clone();
         let to = progress.waiting.clone();
@@ -170,15 +189,33 @@ impl Mailer {
         Ok(session)
     }
 
-    fn message(&self, Mail { subject, text }: Mail, id: &str) -> Result<Message, MailError> {
+    fn message(
+        &self,
+        Mail { subject, text }: Mail,
+        attachment: Option<&Attachment>,
+        id: &str,
+    ) -> Result<Message, MailError> {
         // This header keeps out-of-office replies away.
         let automatic = HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
         let mut builder = Message::builder().from(self.from.clone()).message_id(Some(id.to_owned()));
         for recipient in &self.to {
             builder = builder.to(recipient.clone());
         }
-        Ok(builder.raw_header(subject_header(subject)).raw_header(automatic).singlepart(SinglePart::plain(text))?)
+
+        let builder = builder.raw_header(subject_header(subject)).raw_header(automatic);
+        let text = SinglePart::plain(text);
+        Ok(match attachment {
+            Some(file) => builder.multipart(MultiPart::mixed().singlepart(text).singlepart(file_part(file)))?,
+            None => builder.singlepart(text)?,
+        })
     }
+}
+
+fn file_part(Attachment { name, csv }: &Attachment) -> SinglePart {
+    // In any other encoding, a mail server may change the line breaks, also those within a cell.
+    let body = Body::new_with_encoding(csv.clone(), ContentTransferEncoding::Base64).unwrap_or_else(Body::new);
+    let kind = ContentType::parse("text/csv; charset=utf-8").unwrap_or(ContentType::TEXT_PLAIN);
+    lettre::message::Attachment::new(name.clone()).body(body, kind)
 }
 
 fn local_failure(error: impl ToString) -> Rejection {

@@ -8,6 +8,7 @@ pub(crate) mod listing;
 pub(crate) mod notify;
 pub(crate) mod recording;
 pub(crate) mod schedule;
+pub(crate) mod scheduled;
 pub(crate) mod shared;
 pub(crate) mod silence;
 pub(crate) mod stored_silences;
@@ -19,6 +20,7 @@ use crate::rule::instances::Labels;
 use crate::rules::ParsedFiles;
 use crate::runner::recording::{Recorder, StoreSamples};
 use crate::runner::schedule::Schedule;
+use crate::runner::scheduled::Scheduler;
 use crate::runner::shared::NotificationLog;
 use crate::runner::silence::LoadedSilences;
 use crate::saved::SavedRules;
@@ -115,6 +117,8 @@ pub struct Alerts {
     pub(crate) silences: Mutex<LoadedSilences>,
     /// The record in the warehouse of which server has sent what. Set by [`Alerts::share`].
     pub(crate) log: OnceLock<NotificationLog>,
+    /// Set by [`Alerts::run_schedules`].
+    pub(crate) scheduler: OnceLock<Scheduler>,
     /// For each service with an ongoing incident, how the service behaved before.
     pub(crate) baselines: Baselines,
 }
@@ -157,6 +161,7 @@ impl Alerts {
             recorder: None,
             silences: Mutex::default(),
             log: OnceLock::new(),
+            scheduler: OnceLock::new(),
         })
     }
 

@@ -5,6 +5,7 @@ mod folder;
 mod input;
 mod parameter;
 mod prometheus;
+pub mod schedule;
 
 pub use chart::{CHART_KINDS, Chart, ChartKind, SUMMARIES, Summary};
 pub use csv_file::CsvFile;
@@ -23,6 +24,7 @@ use crate::saved::Item;
 use crate::statement::{Language, Statement};
 use metlog_document::value::{any_text, boolean, list, scalar};
 use metlog_document::{Document, Section};
+use schedule::Schedule;
 
 /// A query with a title, parameters, a default time range and a chart.
 #[derive(Debug, Clone, PartialEq)]
@@ -57,6 +59,8 @@ pub struct Report {
     pub parameters: Vec<Parameter>,
     /// How the result is drawn, or `None` if the chart should be inferred.
     pub chart: Option<Chart>,
+    /// When the report runs by itself, if it does.
+    pub schedule: Option<Schedule>,
 }
 
 /// Returns true for a parameter that metlog fills in itself, and that a report therefore need not declare.
@@ -99,6 +103,8 @@ impl Report {
         let query = read_query(&mut root, &parameters);
         let chart = root.section("chart");
         let chart = root.has("chart").then(|| Chart::from_section(chart));
+        let section = root.section(schedule::KEY);
+        let schedule = root.has(schedule::KEY).then(|| Schedule::from_section(section)).flatten();
         root.take("alert");
         root.finish();
         let (query, description) = query?;
@@ -117,8 +123,12 @@ impl Report {
             description,
             parameters,
             chart,
+            schedule,
         };
         report.check_parameter_names(&document.root());
+        if report.schedule.is_some() {
+            Schedule::check_query(&report, &document.root());
+        }
         Some(report)
     }
 
