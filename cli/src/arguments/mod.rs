@@ -18,7 +18,7 @@ pub(crate) use open::{FromFilesOptions, ImportOptions, OpenOptions};
 pub(crate) use promql::PromqlOptions;
 pub(crate) use resend::ResendOptions;
 pub(crate) use ship::{ReplayOptions, SendOptions};
-pub(crate) use warehouse::{CompactOptions, DeleteOptions, VerifyOptions, WarehouseOptions};
+pub(crate) use warehouse::{CompactOptions, DeleteOptions, TableName, VerifyOptions, WarehouseOptions};
 
 use clap::builder::TypedValueParser;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
