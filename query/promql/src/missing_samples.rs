@@ -9,8 +9,8 @@
 //! | `sum(up) > 3` | lower | the condition still holds |
 //! | `sum(up) < 3` | doubtful | the condition may no longer hold |
 //!
-//! *Doubtful* means that a row of the result could vanish. The other bounds are *upper*, for a result that could only
-//! fall, and *unknown*, for one that could move either way.
+//! *Doubtful* means that a row of the result may be there only because samples are missing. The other bounds are *upper*,
+//! for a result that could only fall, and *unknown*, for one that could move either way, such as a ratio.
 //!
 //! Two things are assumed. First, a series' latest readable value counts as its current value, just as PromQL uses a
 //! value until the next scrape. Second, no value is negative, so another series can only raise a sum. Missing samples
@@ -21,9 +21,53 @@
 //! rise or fall with its input.
 use crate::tree::{Aggregation, Expression, Operation, Operator, Order, Range, Reduction, Samples, Scalar};
 use crate::tree::{SetOperator, Vector};
-use metlog_engine::Bound;
+use arrow::datatypes::Field;
+use metlog_engine::{Bound, mark_zero_if_absent};
 
-pub(crate) fn bound(expression: &Expression) -> Bound {
+/// The range functions that count or sum.
+const ADDING: [&str; 7] =
+    ["rate", "irate", "increase", "rate_within", "increase_within", "count_over_time", "sum_over_time"];
+
+/// What missing samples mean for an expression's values.
+#[derive(Clone, Copy)]
+pub(crate) struct Meaning {
+    bound: Bound,
+    /// True if a series that the result lacks has the value 0.
+    is_zero_if_absent: bool,
+}
+
+impl Meaning {
+    pub(crate) fn from_expression(expression: &Expression) -> Meaning {
+        let is_zero_if_absent = matches!(expression, Expression::Vector(vector) if adds_up(vector));
+        Meaning { bound: bound(expression), is_zero_if_absent }
+    }
+
+    /// Records the meaning in the metadata of the column of values.
+    pub(crate) fn mark(self, column: Field) -> Field {
+        self.bound.mark(if self.is_zero_if_absent { mark_zero_if_absent(column) } else { column })
+    }
+}
+
+/// True for a count, a sum or a rate of which no series is filtered out.
+fn adds_up(vector: &Vector) -> bool {
+    match vector {
+        Vector::OverRange(function, ..) => ADDING.contains(&function.name),
+        Vector::Aggregate(aggregation, ..) => {
+            matches!(aggregation, Aggregation::Reduce(Reduction::Sum | Reduction::Count))
+        }
+        Vector::WithScalar { operation, vector, is_scalar_left, .. } => {
+            let scales =
+                matches!((operation.operator, is_scalar_left), (Operator::Multiply, _) | (Operator::Divide, false));
+            scales && adds_up(vector)
+        }
+        Vector::Set { operator: SetOperator::Or, left: inner, .. }
+        | Vector::Relabel(inner, ..)
+        | Vector::Sort(inner, _) => adds_up(inner),
+        _ => false,
+    }
+}
+
+fn bound(expression: &Expression) -> Bound {
     match expression {
         Expression::Scalar(scalar) => scalar_bound(scalar),
         Expression::Vector(vector) => vector_bound(vector),
@@ -77,7 +121,11 @@ fn vector_bound(vector: &Vector) -> Bound {
         Vector::WithScalar { operation, vector, scalar, is_scalar_left } => {
             let own = vector_bound(vector);
             let sides = if *is_scalar_left { [scalar_bound(scalar), own] } else { [own, scalar_bound(scalar)] };
-            let bound = operation_bound(*operation, sides, own);
+            // No value is negative, so `a != 0` is `a > 0`.
+            let is_above_zero =
+                operation.operator == Operator::NotEqual && !is_scalar_left && constant(scalar) == Some(0.0);
+            let operator = if is_above_zero { Operator::Greater } else { operation.operator };
+            let bound = operation_bound(Operation { operator, ..*operation }, sides, own);
             let scales = matches!(operation.operator, Operator::Multiply | Operator::Divide);
             if scales && constant(scalar).is_some_and(|factor| factor < 0.0) { bound.reversed() } else { bound }
         }
@@ -108,6 +156,8 @@ fn across_series(aggregation: &Aggregation, series: Bound) -> Bound {
         _ if series == Bound::Doubtful => series,
         Aggregation::Reduce(Reduction::Group) => Bound::Exact,
         Aggregation::Reduce(Reduction::Count) => Bound::Lower,
+        // The mean or the minimum of rates is too low if the rates are.
+        _ if series.has_direction() => series,
         Aggregation::Reduce(Reduction::Sum | Reduction::Max) | Aggregation::First(_, Order::Descending) => {
             series.and(Bound::Lower)
         }
@@ -136,13 +186,15 @@ fn operation_bound(operation: Operation, [left, right]: [Bound; 2], kept: Bound)
         Operator::Add | Operator::Multiply => left.and(right),
         Operator::Subtract | Operator::Divide | Operator::Greater | Operator::AtLeast => left.and(right.reversed()),
         Operator::Less | Operator::AtMost => left.reversed().and(right),
+        Operator::Equal | Operator::NotEqual => left.and(right).of_equality(),
         _ => left.and(right).either_way(),
     };
     // For a comparison, `result` is the bound of its truth as 1 or 0. If that cannot fall, a comparison that is true
     // now stays true, so the rows that passed the filter will remain.
     match operation.is_filter() {
         true if result.cannot_fall() => kept,
-        true => Bound::Doubtful,
+        true if result.rests_on_absence() => Bound::Doubtful,
+        true => Bound::Unknown,
         false => result,
     }
 }
@@ -157,7 +209,17 @@ mod tests {
         let is_doubtful = |text| {
             bound(&crate::syntax::parse(text, Timing::instant(0).unwrap()).unwrap().expression) == Bound::Doubtful
         };
-        for text in ["up == 0", "free / size < 0.1", "5 < sum(rate(a[5m])) * 60", "min(a) < 1", "count(up == 0) > 2"] {
+        for text in [
+            "up == 0",
+            "free / size < 0.1",
+            "5 < sum(rate(a[5m])) * 60",
+            "min(a) < 1",
+            "count(up == 0) > 2",
+            "increase(a[5m]) != 0",
+            "sum(rate(a[5m])) / sum(rate(b[5m])) > 0.1",
+            "histogram_quantile(0.95, sum by (le) (rate(a[5m]))) > 0.5",
+            "avg(a) < 1",
+        ] {
             assert!(!is_doubtful(text), "{text}");
         }
         for text in [
@@ -167,11 +229,28 @@ mod tests {
             "sum(up) < 3",
             "sum(up) * -1 > -3",
             "rate(a[5m]) == 0",
-            "sum(rate(a[5m])) / sum(rate(b[5m])) > 0.1",
+            "count(up) != 3",
+            "avg(rate(a[5m])) < 1",
+            "max(time() - last_success) > 60",
             "time() - last_success > 60",
             "(up or vector(0)) == 0",
         ] {
             assert!(is_doubtful(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_an_unfiltered_count_sum_or_rate_is_zero_if_absent() {
+        for (text, expected) in [
+            ("sum by (job) (a)", true),
+            ("60 * rate(a[5m])", true),
+            ("a", false),
+            ("1 / rate(a[5m])", false),
+            ("rate(a[5m]) > 1", false),
+            ("topk(3, rate(a[5m]))", false),
+        ] {
+            let parsed = crate::syntax::parse(text, Timing::instant(0).unwrap()).unwrap();
+            assert_eq!(Meaning::from_expression(&parsed.expression).is_zero_if_absent, expected, "{text}");
         }
     }
 }

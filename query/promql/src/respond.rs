@@ -2,11 +2,12 @@
 //! server.
 use crate::eval::{self, LOOKBACK, Limits, Notes, QueryResult, SERIES_MAX};
 use crate::labels::{Comparison, Matcher, NAME};
+use crate::missing_samples::Meaning;
 use crate::request::{Evaluation, Limit, Lookup, Request};
 use crate::storage::{Metadata, Selection, Storage};
-use crate::{json, missing_samples, rows, syntax};
+use crate::{json, rows, syntax};
 use arrow::array::{ArrayRef, RecordBatch, StringArray};
-use metlog_engine::{Bound, Config, Error, ErrorKind};
+use metlog_engine::{Config, Error, ErrorKind};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,13 +29,13 @@ pub(crate) fn respond(
     let limits = Limits::new(deadline, config.memory_bytes);
     let body = match request {
         Request::Rows(evaluation) => {
-            let (result, bound) = evaluate(evaluation, storage, &limits)?;
-            return rows::from_result(&result, bound, config);
+            let (result, meaning) = evaluate(evaluation, storage, &limits)?;
+            return rows::from_result(&result, meaning, config);
         }
         Request::Rule(evaluation) => {
-            let (mut result, bound) = evaluate(evaluation, storage, &limits)?;
+            let (mut result, meaning) = evaluate(evaluation, storage, &limits)?;
             note_missing_metrics(&mut result.notes, storage)?;
-            return rows::from_result(&result, bound, config);
+            return rows::from_result(&result, meaning, config);
         }
         Request::Query(evaluation) => {
             let (mut result, _) = evaluate(evaluation, storage, &limits)?;
@@ -54,12 +55,12 @@ pub(crate) fn respond(
         .map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))
 }
 
-fn evaluate(evaluation: &Evaluation, storage: &dyn Storage, limits: &Limits) -> Result<(QueryResult, Bound), Error> {
+fn evaluate(evaluation: &Evaluation, storage: &dyn Storage, limits: &Limits) -> Result<(QueryResult, Meaning), Error> {
     let Evaluation { expression, timing, lookback, limit } = evaluation;
     let parsed = syntax::parse(expression, *timing)?;
     let mut outcome = eval::evaluate(&parsed, *timing, lookback.unwrap_or(LOOKBACK), storage, limits)?;
     truncate(&mut outcome.series, *limit, &mut outcome.notes);
-    Ok((outcome, missing_samples::bound(&parsed.expression)))
+    Ok((outcome, Meaning::from_expression(&parsed.expression)))
 }
 
 /// Adds a note for each metric that has no series at all in the time that was read, as with a misspelt name.

@@ -3,21 +3,22 @@
 //! A matrix (series over time) gives one row per sample, with the columns `time`, `series` and `value`. A vector
 //! (series at one instant) gives one row per series, with a column for each label and then `value`.
 use crate::eval::{QueryResult, Series, Shape};
+use crate::missing_samples::Meaning;
 use arrow::array::{ArrayRef, Float64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::datatypes::{Field, Schema};
-use metlog_engine::{Bound, Config, Error, ErrorKind, NOTES};
+use metlog_engine::{Config, Error, ErrorKind, NOTES};
 use std::collections::{BTreeSet, HashMap};
 use std::iter::repeat_n;
 use std::sync::Arc;
 
 const VALUE: &str = "value";
 
-/// Builds the table. The `value` column is marked with `bound`, which tells in which direction the values could be
+/// Builds the table. The `value` column is marked with `meaning`, which tells in which direction the values could be
 /// wrong if some samples could not be read. Warnings and infos go into the schema's metadata.
 ///
 /// # Errors
 /// If the table would exceed the limits of a query.
-pub(crate) fn from_result(outcome: &QueryResult, bound: Bound, limits: &Config) -> Result<RecordBatch, Error> {
+pub(crate) fn from_result(outcome: &QueryResult, meaning: Meaning, limits: &Config) -> Result<RecordBatch, Error> {
     let values: ArrayRef = match &outcome.shape {
         Shape::Text(text) => Arc::new(StringArray::from(vec![text.as_str()])),
         _ => Arc::new(Float64Array::from_iter_values(outcome.series.iter().flat_map(|series| &series.values).copied())),
@@ -39,7 +40,7 @@ pub(crate) fn from_result(outcome: &QueryResult, bound: Bound, limits: &Config) 
     };
     let mut fields: Vec<Field> =
         columns.iter().map(|(name, column)| Field::new(name, column.data_type().clone(), true)).collect();
-    fields.push(bound.mark(Field::new(VALUE, values.data_type().clone(), true)));
+    fields.push(meaning.mark(Field::new(VALUE, values.data_type().clone(), true)));
     columns.push((VALUE.to_owned(), values));
     let notes: Vec<&str> = outcome.notes.warnings.iter().chain(&outcome.notes.infos).map(String::as_str).collect();
     let schema = Schema::new(fields).with_metadata(HashMap::from([(NOTES.to_owned(), notes.join("\n"))]));

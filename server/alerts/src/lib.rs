@@ -24,8 +24,9 @@
 //!   accepts it or rejects it permanently.
 //! - An alert resolves with the same labels, and at the same receiver, as it fired.
 //! - A rule that cannot be read or evaluated raises an alert about that. The rule's other alerts stay unchanged.
-//! - A result that may lack rows, as when a host does not respond, resolves nothing, and fires only alerts that the
-//!   missing rows could not undo.
+//! - A result that may lack rows, as when a host does not respond, resolves nothing. It fires on the rows that it has,
+//!   unless the missing ones may be the very reason for the breach.
+//! - A row that arrives late is examined too, and raises its alert once.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod pacing;
@@ -44,7 +45,9 @@ mod urgency;
 pub use receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind, ReceiverStatus, Receivers, UnusableReceiver};
 pub use route::{Route, RouteError, check_receivers};
 pub use rule::details::Details;
-pub use rule::instances::{Evaluation, EvaluationError, Labels, compared_column, instances, shortened, values};
+pub use rule::instances::{
+    Evaluation, EvaluationError, Labels, compared_column, instances, is_silence_a_breach, shortened, values,
+};
 pub use rule::units::{compared_value, implied_unit, value_in_unit};
 pub use rule::{Rule, RuleError};
 pub use rules::{RULES_MAX, Rules, read_folder};

@@ -15,16 +15,22 @@
 //! A rule with several receivers keeps a separate copy of each alert for every receiver.
 mod erasure;
 mod findings;
+mod groups;
 mod incidents;
 mod inherited;
+mod late;
 mod outage;
 mod scope;
 mod server_labels;
+mod tallies;
 
 pub(crate) use findings::{Certainty, Finding};
+pub(crate) use groups::{Groups, SILENCE_MAX};
 pub(crate) use inherited::Inherited;
+pub(crate) use late::{Discovery, LATENESS_MAX, LateBreach, LateRows};
 pub(crate) use scope::PresentScope;
 pub(crate) use scope::Scope;
+pub(crate) use tallies::{Count, Tallies};
 
 use crate::route::Route;
 use crate::rule::instances::{INSTANCES_MAX, Labels};
@@ -34,6 +40,7 @@ use metlog_reports::exceptions::Exception;
 use metlog_reports::number::rounded;
 use metlog_reports::range::Micros;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The file format version.
@@ -53,6 +60,16 @@ pub(crate) const RECORDING_OBSTACLE: &str = "metlog/recording";
 /// True for the name of an error about recording.
 pub(crate) fn is_of_recording(name: &str) -> bool {
     name == RECORDING_OBSTACLE || name.contains(":record:")
+}
+
+/// Hashes a text before it is stored, since labels and a webhook's URL may be confidential.
+pub(crate) fn digest(text: &str) -> String {
+    hex::encode(&Sha256::digest(text)[..12])
+}
+
+/// Returns a text that is the same only for the same labels.
+fn text_of(labels: &Labels) -> String {
+    labels.iter().map(|(name, value)| format!("{name:?}={value:?},")).collect()
 }
 
 /// An alert's lifecycle phase.
@@ -127,6 +144,12 @@ pub struct Tracked {
     /// the breach is seen in a current window.
     #[serde(skip_serializing_if = "Option::is_none")]
     found_late: Option<Micros>,
+    /// If late rows raised or prolonged the alert, when they did so.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    late: Option<Discovery>,
+    /// True if the alert is about a group that has fallen silent, which a user can dismiss.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_silent_group: bool,
     /// When the alert went from pending to firing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fired: Option<Micros>,
@@ -211,7 +234,7 @@ impl Tracked {
     /// title or severity makes a new alert. A new receiver does too, because the old receiver must still get a
     /// resolution.
     fn key(&self) -> String {
-        let labels: String = self.alert.labels.iter().map(|(name, value)| format!("{name:?}={value:?},")).collect();
+        let labels = text_of(&self.alert.labels);
         format!("{labels}{:?},{:?}{}", self.title, self.severity(), self.receiver.as_deref().unwrap_or_default())
     }
 
@@ -296,6 +319,12 @@ pub struct RuleState {
     pub notes: Vec<String>,
     /// How far the rule has read, which is where the next evaluation continues.
     pub examined: Option<Examined>,
+    /// The groups that count as 0 if they fall silent.
+    #[serde(skip_serializing_if = "Groups::is_empty")]
+    pub(crate) groups: Groups,
+    /// What the rule needs to examine late rows. `None` if it examines none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) late_rows: Option<LateRows>,
     /// When the latest erasure was complete, once this process has learnt of it.
     #[serde(skip)]
     pub(crate) erased_at: Option<Micros>,
@@ -325,6 +354,9 @@ pub(crate) struct State {
     /// The last sample of the sender that is furthest behind, so that a restart does not forget a silent sender.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub samples_awaited_since: Option<Micros>,
+    /// How many rows the tables had for each time, which shows where late rows arrive.
+    #[serde(skip_serializing_if = "Tallies::is_empty")]
+    pub tallies: Tallies,
 }
 
 /// One notification: all of a rule's firing alerts, and the resolved ones that the receiver has not accepted.
@@ -408,6 +440,8 @@ impl State {
             known.route.unknown_receiver = None;
             known.gap = None;
             known.examined = None;
+            known.groups = Groups::default();
+            known.late_rows = None;
             known.resolve_all_but(&BTreeSet::new(), now);
         }
         self.rules.retain(|name, known| names.contains(&name.as_str()) || !known.alerts.is_empty());

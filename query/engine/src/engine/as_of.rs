@@ -20,6 +20,10 @@ pub struct AsOf {
     pub now: i64,
     /// Whether to leave out the rows that arrived at or after `now`. This costs a filter on every row.
     pub hides_later_rows: bool,
+    /// If set, the rows that arrived at or after this time are left out, and `hides_later_rows` goes by a row's own time.
+    /// A query for a past moment can thus see the rows that arrived late.
+    #[serde(default)]
+    pub arrived_before: Option<i64>,
 }
 
 impl AsOf {
@@ -30,23 +34,27 @@ impl AsOf {
 
     /// Filters the scans if later rows are hidden. The plan must not be optimised yet.
     pub(super) fn apply(self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        if !self.hides_later_rows {
-            return Ok(plan);
-        }
-        let end = lit(ScalarValue::TimestampMicrosecond(Some(self.now), Some("UTC".into())));
+        let end = self.hides_later_rows.then_some(self.now);
+        let Some(arrived_before) = self.arrived_before.or(end) else { return Ok(plan) };
+        let instant = |at: i64| lit(ScalarValue::TimestampMicrosecond(Some(at), Some("UTC".into())));
         let filtered = plan.rewrite_up_with_subqueries(|node| {
             let LogicalPlan::TableScan(scan) = &node else { return Ok(Transformed::no(node)) };
-            let Some(arrival) = arrival(scan) else { return Ok(Transformed::no(node)) };
-            let filter = Filter::try_new(arrival.lt(end.clone()), Arc::new(node))?;
+            let Some(arrival) = first_column(scan, &ARRIVAL_COLUMNS) else { return Ok(Transformed::no(node)) };
+            let mut condition = arrival.lt(instant(arrived_before));
+            if let Some((time, end)) = first_column(scan, &["timestamp"]).zip(self.arrived_before.and(end)) {
+                condition = condition.and(time.lt(instant(end)));
+            }
+            let filter = Filter::try_new(condition, Arc::new(node))?;
             Ok(Transformed::yes(LogicalPlan::Filter(filter)))
         });
         Ok(filtered?.data)
     }
 }
 
-fn arrival(scan: &TableScan) -> Option<Expr> {
+/// Returns the first of these columns that a stored table has.
+fn first_column(scan: &TableScan, names: &[&str]) -> Option<Expr> {
     let table = scan.table_name.table();
     let is_stored = Table::from_name(table).is_some() || table == trace_summary::NAME;
-    let name = ARRIVAL_COLUMNS.into_iter().find(|name| scan.projected_schema.has_column_with_unqualified_name(name))?;
+    let name = names.iter().copied().find(|name| scan.projected_schema.has_column_with_unqualified_name(name))?;
     is_stored.then(|| Expr::Column(Column::new(Some(scan.table_name.clone()), name)))
 }

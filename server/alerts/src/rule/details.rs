@@ -56,7 +56,7 @@ pub struct Details {
     /// True if the rule's query is generated from a chart. The result's columns are then named after what the chart is
     /// grouped by, so a column `severity` is not meant to set the alert's severity, and is renamed. False for a chart
     /// of incidents, which has no groups.
-    pub(crate) is_chart: bool,
+    pub is_chart: bool,
     /// The server that evaluates the rule.
     pub(crate) server: Server,
     pub(crate) units: Units,

@@ -4,6 +4,7 @@ use crate::rule::Rule;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Float64Type, Schema};
+use metlog_engine::is_zero_if_absent;
 use metlog_runtime::exposition::underscored;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -63,7 +64,7 @@ pub enum EvaluationError {
 /// # Errors
 /// If no column can be compared, or there are more than [`INSTANCES_MAX`] instances.
 pub fn instances(rule: &Rule, batches: &[RecordBatch]) -> Result<Evaluation, EvaluationError> {
-    let found = worst_of_each(rule, batches, |value| rule.comparison.holds(value, rule.threshold))?;
+    let found = worst_of_each(rule, batches, INSTANCES_MAX, |value| rule.is_breach(value))?;
     if found.breaches.len() > INSTANCES_MAX {
         return Err(EvaluationError::TooManyBreaches);
     }
@@ -76,24 +77,39 @@ pub fn instances(rule: &Rule, batches: &[RecordBatch]) -> Result<Evaluation, Eva
 /// # Errors
 /// If no column can be compared.
 pub fn values(rule: &Rule, batches: &[RecordBatch]) -> Result<BTreeMap<Labels, f64>, EvaluationError> {
-    Ok(worst_of_each(rule, batches, |_| true)?.breaches)
+    Ok(worst_of_each(rule, batches, INSTANCES_MAX, |_| true)?.breaches)
+}
+
+/// Like [`values`], but returns every label set.
+pub(crate) fn all_values(rule: &Rule, batches: &[RecordBatch]) -> Result<BTreeMap<Labels, f64>, EvaluationError> {
+    Ok(worst_of_each(rule, batches, usize::MAX, |_| true)?.breaches)
+}
+
+/// Returns true if a group that the result lacks has the value 0, and that is too low for the rule.
+pub fn is_silence_a_breach(rule: &Rule, batches: &[RecordBatch]) -> bool {
+    let is_count = |schema: &Schema| compared_column(rule, schema).is_ok_and(|at| is_zero_if_absent(schema.field(at)));
+    rule.minds_silence() && batches.last().is_some_and(|batch| is_count(batch.schema_ref()))
 }
 
 /// Collects the worst value of each label set that passes `predicate`. Stops at one label set more than
-/// [`INSTANCES_MAX`], so that the caller can detect the excess.
+/// `count_max`, so that the caller can detect the excess.
 fn worst_of_each(
     rule: &Rule,
     batches: &[RecordBatch],
+    count_max: usize,
     predicate: impl Fn(f64) -> bool,
 ) -> Result<Evaluation, EvaluationError> {
     let worse = if rule.comparison.is_downward() { f64::min } else { f64::max };
+
+    // A sum of no rows is null. A chart's query has already put 0 wherever that is right.
+    let is_null_zero = !rule.details.is_chart && is_silence_a_breach(rule, batches);
 
     let mut found = Evaluation::default();
     for batch in batches.iter().filter(|batch| batch.num_rows() > 0) {
         let values = value_column(rule, batch)?;
         let texts = label_columns(batch);
-        for row in (0..batch.num_rows()).filter(|row| values.is_valid(*row)) {
-            let value = values.value(row);
+        for row in (0..batch.num_rows()).filter(|row| is_null_zero || values.is_valid(*row)) {
+            let value = if values.is_valid(row) { values.value(row) } else { 0.0 };
             found.worst = Some(found.worst.map_or(value, |worst| worse(worst, value))).filter(|worst| !worst.is_nan());
             if !predicate(value) {
                 continue;
@@ -105,7 +121,7 @@ fn worst_of_each(
                 .map(|(name, column)| (name.clone(), label_value(column.value(row))))
                 .collect();
             found.breaches.entry(labels).and_modify(|known| *known = worse(*known, value)).or_insert(value);
-            if found.breaches.len() > INSTANCES_MAX {
+            if found.breaches.len() > count_max {
                 return Ok(found);
             }
         }

@@ -139,6 +139,11 @@ impl Rule {
         self.prepare(now).filled.sql
     }
 
+    /// Returns true if the value is beyond the threshold.
+    pub(crate) fn is_breach(&self, value: f64) -> bool {
+        self.comparison.holds(value, self.threshold)
+    }
+
     /// Returns true if the query is in PromQL.
     pub fn is_promql(&self) -> bool {
         self.statement.language == Language::Promql

@@ -83,6 +83,12 @@ impl Rule {
         self.minds_low_values() && measure.grows
     }
 
+    /// Returns true if the value 0 is too low for the rule, so that a count of a silent service is a breach. A rule from
+    /// Prometheus ignores a series that has ended, as it does there.
+    pub(crate) fn minds_silence(&self) -> bool {
+        self.minds_low_values() && self.is_breach(0.0) && !self.details.is_from_prometheus
+    }
+
     /// Returns true if a value that is too low can breach the threshold, as with `<`, `==` and `!=`.
     fn minds_low_values(&self) -> bool {
         !matches!(self.comparison, Comparison::Above | Comparison::AtLeast | Comparison::Any)

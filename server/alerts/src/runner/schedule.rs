@@ -11,6 +11,7 @@
 //! c      100 ms   350 ms, when b's turn has timed out; b keeps running
 //! ```
 use crate::runner::evaluation::arrival::Watch;
+use crate::runner::evaluation::counting::Counting;
 use metlog_reports::range::Micros;
 use metlog_runtime::exposition::Exposition;
 use parking_lot::Mutex;
@@ -37,6 +38,7 @@ pub(crate) struct Schedule {
     /// When rules were last evaluated before `started`, and `started`. `None` at the very first start.
     pub downtime: OnceLock<Option<(Micros, Micros)>>,
     pub watch: tokio::sync::Mutex<Watch>,
+    pub counting: tokio::sync::Mutex<Counting>,
     /// Held by the rule that started last, until that rule ends or its turn times out.
     turn: tokio::sync::Mutex<()>,
     /// One permit for each evaluation that may run at a time. A slow rule keeps its permit after its turn is over.
@@ -63,6 +65,7 @@ impl Schedule {
             started: OnceLock::new(),
             downtime: OnceLock::new(),
             watch: tokio::sync::Mutex::default(),
+            counting: tokio::sync::Mutex::default(),
             turn: tokio::sync::Mutex::default(),
             slots: Semaphore::new(slots),
             rules: Mutex::default(),

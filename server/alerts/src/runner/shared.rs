@@ -21,7 +21,7 @@
 //! server checks the store at start-up, and reports such a problem.
 mod handover;
 
-use crate::state::{Audience, Group, Phase, State};
+use crate::state::{Audience, Group, Phase, State, digest};
 use futures::TryStreamExt;
 use metlog_model::time::{HOUR, SECOND};
 use metlog_reports::range::Micros;
@@ -32,7 +32,6 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
@@ -115,11 +114,6 @@ pub(crate) struct Claim {
     record: Record,
     /// The lease that this claim replaced, which is restored if the receiver accepts nothing.
     previous_lease: (String, Micros),
-}
-
-/// Hashes a text before it goes into the warehouse, since labels and a webhook's URL may be confidential.
-fn digest(text: &str) -> String {
-    hex::encode(&Sha256::digest(text)[..12])
 }
 
 fn path(directory: &Path, version: u64) -> Path {

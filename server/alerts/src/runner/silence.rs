@@ -2,12 +2,15 @@
 //!
 //! Silences are stored like saved reports in the warehouse. If the store cannot be read, the last known silences apply.
 //!
+//! A *dismissal* is kept like a silence, but holds back nothing. It makes a rule forget a group that has fallen silent,
+//! so that the group's alert resolves.
+//!
 //! Alertmanager sends reminders of its own. If it is among a rule's receivers, it therefore gets a *copy* of the rule's
 //! silences.
 use crate::rule::instances::{Labels, shortened};
 use crate::runner::Alerts;
 use crate::saved::REMOTE_INTERVAL;
-use crate::state::{Audience, RuleState, Scope};
+use crate::state::{Audience, RuleState, SILENCE_MAX, Scope};
 use metlog_engine::Permissions;
 use metlog_model::time::{HOUR, rfc3339};
 use metlog_read::receiver::is_default;
@@ -45,6 +48,22 @@ pub struct Silence {
     /// The silence covers the alerts that have all of these labels.
     #[serde(default)]
     pub labels: Labels,
+    /// For a dismissal, when it was made. It does not apply to a group that has had rows since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dismissed_at: Option<Micros>,
+}
+
+impl Silence {
+    /// Turns this into a dismissal, which lasts until the rule has forgotten the group by itself.
+    pub fn into_dismissal(self, now: Micros) -> Silence {
+        Silence { until: now + SILENCE_MAX, dismissed_at: Some(now), ..self }
+    }
+
+    /// Returns true if an alert has all the labels.
+    pub(crate) fn matches(&self, labels: &Labels) -> bool {
+        let has = |name: &str, value: &str| labels.get(name).is_some_and(|it| it == value || shortened(it) == value);
+        self.labels.iter().all(|(name, value)| has(name, value))
+    }
 }
 
 /// A silence as it is stored.
@@ -76,17 +95,19 @@ impl SavedSilence {
     }
 
     /// Returns true if the silence covers an alert.
+    fn covers(&self, rule: &str, state: &RuleState, labels: &Labels, now: Micros) -> bool {
+        self.applies_to(rule, state, now) && self.silence.dismissed_at.is_none() && self.silence.matches(labels)
+    }
+
+    /// Returns true if the silence is in force for a rule.
     ///
     /// An author whose access is limited to some loggers can silence only rules that users have saved. If a file of the
     /// same name later replaces the saved rule, that author's silence no longer applies, since a rule from a file reads
     /// all loggers.
-    fn covers(&self, rule: &str, state: &RuleState, labels: &Labels, now: Micros) -> bool {
-        let Silence { rule: own, until, labels: required, .. } = &self.silence;
-        let has = |name: &str, value: &str| labels.get(name).is_some_and(|it| it == value || shortened(it) == value);
-        own == rule
-            && now < *until
+    fn applies_to(&self, rule: &str, state: &RuleState, now: Micros) -> bool {
+        self.silence.rule == rule
+            && now < self.silence.until
             && (state.is_of_saved_rule || self.item.origin.loggers.is_none())
-            && required.iter().all(|(name, value)| has(name, value))
     }
 }
 
@@ -178,6 +199,19 @@ impl Alerts {
         }
     }
 
+    /// Returns the dismissals that are in force for a rule.
+    pub(crate) async fn dismissals(&self, rule: &str, now: Micros) -> Vec<Silence> {
+        self.read_silences(REMOTE_INTERVAL, now).await;
+        // A rule has no state before its first result.
+        let fresh = RuleState { is_of_saved_rule: self.saved_rules.contains(rule), ..RuleState::default() };
+        let known = self.silences.lock();
+        let state = self.state.lock();
+        let own = state.rules.get(rule).unwrap_or(&fresh);
+        let dismissals =
+            known.all.iter().filter(|it| it.silence.dismissed_at.is_some() && it.applies_to(rule, own, now));
+        dismissals.map(|it| it.silence.clone()).collect()
+    }
+
     /// Returns the active silences of the rules that this user may see, ordered by their end. If the store could not be
     /// read, also returns the reason, since the list may then be incomplete.
     #[boxed]
@@ -254,7 +288,8 @@ impl Alerts {
 
         let mut copy = None;
         // An Alertmanager needs a copy, or it would keep sending reminders for the alerts that it already has.
-        let receivers = state.route.names().filter_map(|name| self.receiver(name));
+        let is_dismissal = silence.dismissed_at.is_some();
+        let receivers = state.route.names().filter(|_| !is_dismissal).filter_map(|name| self.receiver(name));
         let alertmanagers = Vec::from_iter(receivers.filter(|receiver| receiver.is_alertmanager()));
         // Several default receivers are taken for a cluster, whose members share a silence that any of them accepts.
         let is_cluster = alertmanagers.iter().all(|it| is_default(&it.name));
@@ -292,6 +327,9 @@ impl Alerts {
         if let Err(error) = library.create(Kind::Silence, "silence", &text, Some(&origin), by).await {
             self.end_copy(record.copy.as_ref()).await;
             return Err(error.into());
+        }
+        if is_dismissal {
+            self.schedule.request(&record.silence.rule);
         }
         Ok(warning)
     }

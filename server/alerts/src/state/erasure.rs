@@ -23,7 +23,7 @@ impl Tracked {
 impl State {
     /// True if the state has nothing that an erasure could concern.
     pub(crate) fn is_blank(&self) -> bool {
-        self.rules.values().all(|rule| rule.history.is_empty() && rule.alerts.is_empty())
+        self.rules.values().all(|rule| rule.history.is_empty() && rule.alerts.is_empty() && rule.groups.is_empty())
     }
 
     /// Applies an erasure whose rows no query returns from `time` on. Returns the rules that must be evaluated again.
@@ -47,7 +47,8 @@ impl State {
                     tracked.clear_details();
                 }
             }
-            if rule.erased_at.replace(time) != Some(time) && !rule.alerts.is_empty() {
+            let had_groups = rule.groups.erase(time, now);
+            if (rule.erased_at.replace(time) != Some(time) && !rule.alerts.is_empty()) || had_groups {
                 outdated.push(name.clone());
             }
         }

@@ -1,20 +1,20 @@
-//! Applies the result of one window to the rule's alerts. A partial result changes only what it can prove:
+//! Applies the result of one window to the rule's alerts. A partial result is judged by the rows that it has:
 //!
 //! | result | starts alerts | resolves alerts |
 //! |---|---|---|
 //! | complete | yes | yes |
-//! | partial, for a count `> 5` | yes, since more rows only raise the count | no |
+//! | partial, for a count `> 5`, a ratio or a percentile | yes | no |
 //! | partial, for a count `< 5` | no, since the missing rows may be the reason | no |
 //!
 //! If only some senders' samples are missing, the result is partial only for the alerts that may be theirs.
 use super::incidents::{named, remarks};
-use super::{BROKEN, Context, Phase, RuleState, Tracked};
+use super::{BROKEN, Context, LateBreach, Phase, RuleState, Tracked};
 use crate::rule::details::{DESCRIPTION, Described, RUNBOOK, SUMMARY};
 use crate::rule::instances::{Evaluation, Labels, shortened};
 use crate::rule::units::value_in_unit;
 use crate::rule::{Comparison, Rule};
 use metlog_engine::Measure;
-use metlog_incidents::Incident;
+use metlog_incidents::{Incident, time_of_day};
 use metlog_model::time::MINUTE;
 use metlog_reports::range::Micros;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +30,7 @@ pub(crate) enum Certainty {
     /// The result proves its breaches, and that there are no others.
     #[default]
     Complete,
-    /// The result proves only its breaches. Rows are missing, but more rows could not undo a breach.
+    /// Only the result's breaches count. Rows are missing, but they are not the reason for a breach.
     Breaches,
     /// The result proves nothing, since the missing rows could be the very cause of a breach.
     Nothing,
@@ -48,6 +48,14 @@ pub(crate) struct Finding {
     pub lacking: Vec<Labels>,
     /// True if the rule can fire although rows are missing.
     pub withstands_gaps: bool,
+    /// True if more rows could not undo a breach.
+    pub proves_breaches: bool,
+    /// The value of every group, if one that falls silent would breach the threshold.
+    pub groups: Option<BTreeMap<Labels, f64>>,
+    /// The labels of the alerts whose group has fallen silent.
+    pub silent: BTreeSet<Labels>,
+    /// True if the window was read again because late rows arrived.
+    pub has_late_rows: bool,
     /// True if this is a past window that the rule missed, as during a restart, and evaluates only now.
     pub was_missed: bool,
     /// Why the result is partial.
@@ -65,8 +73,26 @@ pub(crate) struct Finding {
 impl Finding {
     /// Returns true if the alert with these labels may stem from a sender whose data is missing. It may unless one of
     /// its labels says otherwise.
-    pub(super) fn lacks_data(&self, labels: &Labels) -> bool {
-        self.lacking.iter().any(|sender| sender.iter().all(|(name, it)| labels.get(name).is_none_or(|own| own == it)))
+    pub(crate) fn lacks_data(&self, labels: &Labels) -> bool {
+        self.lacking_for(labels).next().is_some()
+    }
+
+    fn lacking_for(&self, labels: &Labels) -> impl Iterator<Item = &Labels> {
+        self.lacking
+            .iter()
+            .filter(|sender| sender.iter().all(|(name, it)| labels.get(name).is_none_or(|own| own == it)))
+    }
+
+    /// Returns what an alert's summary must add about the rows, or the empty string.
+    fn caveat(&self, labels: &Labels) -> String {
+        let sender = self.lacking_for(labels).find(|sender| !sender.is_empty()).map(|sender| {
+            let names: String = sender.iter().map(|(name, value)| format!(" {name}={value:?}")).collect();
+            format!("samples are missing from the sender{names}")
+        });
+        let late =
+            self.has_late_rows.then(|| format!(" (late rows, from before {})", time_of_day(self.end + MINUTE - 1)));
+        let missing = self.gap.as_ref().or(sender.as_ref()).map(|why| format!(" (partial result: {why})"));
+        late.into_iter().chain(missing).collect()
     }
 }
 
@@ -106,6 +132,34 @@ impl RuleState {
         self.keep_predecessors(&mut kept);
 
         self.resolve_all_but(&kept, now);
+    }
+
+    /// Starts or prolongs the alert for a breach in late rows. Its window is in the past, and so resolves nothing.
+    pub(crate) fn record_late(&mut self, rule: &Rule, late: LateBreach, now: Micros) {
+        let LateBreach { mut finding, since, discovery } = late;
+        let breaches = rule.details.describe(take(&mut finding.evaluation.breaches), &mut Vec::new());
+        let assigned = self.assign_alerts(rule, &breaches, &finding);
+
+        for Assigned { key, .. } in &assigned {
+            let Some(tracked) = self.alerts.get_mut(key) else { continue };
+            if tracked.alert.phase != Phase::Firing {
+                tracked.alert.since = tracked.alert.since.min(since);
+                tracked.seen_until = tracked.seen_until.min(finding.end);
+                tracked.absent_since = None;
+            }
+            if finding.end - since >= rule.hold {
+                tracked.late = Some(discovery);
+            }
+        }
+        self.start_or_continue(rule, &assigned, &finding, now);
+    }
+
+    /// Makes the rule start again from the present, as after an edit. Late rows then keep none of its alerts open.
+    pub(crate) fn forget_progress(&mut self) {
+        self.examined = None;
+        for tracked in self.alerts.values_mut() {
+            tracked.late = None;
+        }
     }
 
     /// Takes the breaches out of `finding`, gives them their alerts' labels, and drops those that missing data may explain.
@@ -150,7 +204,6 @@ impl RuleState {
         let compared = rule.with_own_threshold().unwrap_or_else(|| rule.clone());
         let threshold = (compared.comparison != Comparison::Any).then(|| compared.condition());
         let time_in_question = rule.time_in_question(finding.measure, end);
-        let caveat = finding.gap.as_ref().map(|why| format!(" (partial result: {why})")).unwrap_or_default();
 
         for Assigned { key, labels, described } in assigned {
             let Some(tracked) = self.alerts.get_mut(key).filter(|it| !it.is_newer_than(end, now)) else { continue };
@@ -164,7 +217,8 @@ impl RuleState {
             let summary = summary
                 .unwrap_or_else(|| format!("{}: {}", rule.title, value_in_unit(rule, described.value, &self.unit)));
             tracked.alert.value = Some(described.value);
-            tracked.alert.summary = incident.map_or(summary, Incident::text) + &caveat;
+            tracked.alert.summary = incident.map_or(summary, Incident::text) + &finding.caveat(labels);
+            tracked.is_of_silent_group = finding.silent.contains(*labels);
             tracked.context = Some(Context {
                 description: annotations.remove(DESCRIPTION).unwrap_or_default(),
                 threshold: threshold.clone(),
@@ -272,7 +326,7 @@ impl Tracked {
         let awaits_receiver = is_untold && self.found_late.is_some_and(|at| (0..LATE_ALERT_TIME).contains(&(now - at)));
         match certainty {
             _ if self.is_newer_than(end, now) => true,
-            Certainty::Complete => awaits_receiver,
+            Certainty::Complete => awaits_receiver || self.late.is_some_and(|late| late.keeps_firing(now)),
             // Rows are missing, so a firing alert must stay. But a pending alert is dropped. Otherwise two short
             // breaches, with only partial results between them, would count as one long breach.
             Certainty::Breaches => self.alert.phase != Phase::Pending,
@@ -283,6 +337,7 @@ impl Tracked {
     /// Returns true if this server found the breach only in a past window, and the breach had ended by `resolved_at`,
     /// when another server resolved the same alert.
     pub(crate) fn is_old_news(&self, resolved_at: Micros) -> bool {
-        self.found_late.is_some() && self.alert.told.is_none() && self.seen_until <= resolved_at
+        let ended = self.late.map_or(self.seen_until, |late| late.earliest_end());
+        self.found_late.is_some() && self.alert.told.is_none() && ended <= resolved_at
     }
 }

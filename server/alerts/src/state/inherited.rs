@@ -61,6 +61,8 @@ impl State {
                 // rule of that name was saved by a user.
                 known.is_of_saved_rule &= is_of_saved_rule;
                 // The other server may have run a saved rule with other loggers.
+                // This server may never have seen the alert's group, and would not miss it.
+                known.groups.recall_at([tracked.alert.since]);
                 known.alerts.insert(key, Tracked { is_stale: is_of_saved_rule, ..tracked });
             }
         }

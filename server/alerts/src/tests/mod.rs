@@ -6,6 +6,7 @@ mod prometheus;
 mod receivers;
 mod saved;
 mod servers;
+mod simulation;
 mod week;
 
 use crate::receiver::{DEFAULT_RECEIVER, ReceiverConfig};

@@ -91,6 +91,7 @@ fn silence(rule: &str, logger: Option<&str>, until: i64) -> Silence {
         author: "someone".into(),
         reason: "a \"deploy\"\n".into(),
         labels,
+        dismissed_at: None,
     }
 }
 

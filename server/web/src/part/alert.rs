@@ -13,6 +13,8 @@ use std::time::Duration;
 
 pub(crate) const NEW_SILENCE: &str = "/alerts/silence";
 pub(crate) const END_SILENCE: &str = "/alerts/silence/end";
+/// The URL parameter that makes the silence form dismiss a silent group instead.
+pub(crate) const DISMISS: &str = "dismiss";
 /// The prefix of the URL parameters that name an alert by its labels.
 pub(crate) const LABEL: &str = "label.";
 /// How long a page waits to read the silences.
@@ -148,6 +150,9 @@ pub(crate) fn current(request: &RequestContext, rows: &[Row], description: Optio
             // On a rule's page, the button for the whole rule also serves an alert without labels.
             @let needs_button = *is_silenced != Some(true) && (description.is_none() || !alert.labels.is_empty());
             @if request.rights.can_edit() { td.t.action {
+                @if tracked.is_of_silent_group && alert.phase != Phase::Resolved {
+                    (form_link(request, "Dismiss", rule, &alert.labels, &[(DISMISS, "true")])) " "
+                }
                 @if needs_button { (silence_link(request, rule, &alert.labels)) }
             } }
         } } }))
@@ -179,11 +184,16 @@ pub(crate) fn history(request: &RequestContext, rows: &[Row]) -> Html {
 /// Renders a link to the silence form. Without labels, the silence covers the whole rule. Renders nothing for users who
 /// may not silence the rule.
 pub(crate) fn silence_link(request: &RequestContext, rule: &str, labels: &Labels) -> Html {
+    form_link(request, "Silence", rule, labels, &[])
+}
+
+fn form_link(request: &RequestContext, text: &str, rule: &str, labels: &Labels, more: &[(&str, &str)]) -> Html {
     // Prefix each value with `=`, because a label's value can be empty and links omit empty parameters.
     let narrowed: Vec<_> = labels.iter().map(|(name, value)| (format!("{LABEL}{name}"), format!("={value}"))).collect();
     let mut fields = vec![("rule", rule)];
     fields.extend(narrowed.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-    html! { @if may_change(request, rule) { a.button.save href=(request.link(NEW_SILENCE, &fields)) { "Silence" } } }
+    fields.extend_from_slice(more);
+    html! { @if may_change(request, rule) { a.button.save href=(request.link(NEW_SILENCE, &fields)) { (text) } } }
 }
 
 /// True if the user may edit and silence a rule.
@@ -210,7 +220,10 @@ pub(crate) fn silences(
                     Some(title) => { a href=(report_link(request, &silence.rule)) { (visible(&title)) } }
                     None => { (visible(&silence.rule)) }
                 } }
-                td.wide { @if silence.labels.is_empty() { "all" } @else { (labels(&silence.labels)) } }
+                td.wide {
+                    @if silence.labels.is_empty() { "all" } @else { (labels(&silence.labels)) }
+                    @if silence.dismissed_at.is_some() { span.badge { "dismissed" } }
+                }
                 td.t { (to_the_second(silence.until)) }
                 td.t { (visible(&silence.author)) }
                 td.wide { (visible(&silence.reason)) }

@@ -1,7 +1,7 @@
 //! What a value in a partial result says about the complete result.
 //!
-//! For example, a count over some of the rows is a lower bound of the full count. An alert on `count > 100` can
-//! therefore trust a partial result that makes it fire, but an alert on `count < 100` cannot.
+//! For example, a count over some of the rows is a lower bound of the full count. The missing rows may therefore be the
+//! very reason for `count < 100`, and an alert must not fire on that. They explain neither `count > 100` nor a high average.
 use arrow::datatypes::Field;
 
 /// The key of the bound in a column's metadata. An exact column has no entry.
@@ -18,8 +18,8 @@ pub enum Bound {
     Upper,
     /// The value can go either way, like an average.
     Unknown,
-    /// The value's whole row may vanish. For example, a list of hosts without errors loses a host if a missing row
-    /// holds an error of that host.
+    /// The value's row may be there only because others are missing. For example, a list of hosts without errors loses
+    /// a host if a missing row holds an error of that host.
     Doubtful,
 }
 
@@ -63,6 +63,22 @@ impl Bound {
     /// Returns the bound of an arbitrary function of this value.
     pub fn either_way(self) -> Bound {
         self.and(self.reversed())
+    }
+
+    /// True if missing rows push the value in one known direction.
+    pub fn has_direction(self) -> bool {
+        matches!(self, Bound::Lower | Bound::Upper)
+    }
+
+    /// Returns the bound of a test whether this value equals another. Missing rows may be the reason for either answer,
+    /// as for `count = 0` and for `count != 3`.
+    pub fn of_equality(self) -> Bound {
+        if self.has_direction() { Bound::Upper } else { self }
+    }
+
+    /// True if a condition may hold, or a value be high, merely because rows are missing.
+    pub fn rests_on_absence(self) -> bool {
+        matches!(self, Bound::Upper | Bound::Doubtful)
     }
 
     /// True if the value cannot fall, so that a condition that holds now will still hold with all rows.

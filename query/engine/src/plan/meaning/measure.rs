@@ -5,6 +5,19 @@ use arrow::datatypes::Field;
 const GROWS: &str = "metlog.grows";
 const ADDS_UP: &str = "metlog.adds_up";
 const IS_TOTAL: &str = "metlog.is_total";
+const ZERO_IF_ABSENT: &str = "metlog.zero_if_absent";
+
+/// True for a count, sum or rate in a result that has every group with rows. A group that the result lacks then has the
+/// value 0. That does not hold after `having count(*) > 5` or a `limit`, which leave out other groups too.
+pub fn is_zero_if_absent(column: &Field) -> bool {
+    column.metadata().contains_key(ZERO_IF_ABSENT)
+}
+
+/// Records in a column's metadata that it [is zero if absent](is_zero_if_absent).
+pub fn mark_zero_if_absent(mut column: Field) -> Field {
+    column.metadata_mut().insert(ZERO_IF_ABSENT.to_owned(), "true".to_owned());
+    column
+}
 
 /// What a query's plan says about one of its columns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

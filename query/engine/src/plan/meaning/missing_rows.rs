@@ -1,14 +1,16 @@
 //! Works out from a plan how each column could change if missing rows arrived: the column's [`Bound`].
 //!
 //! Rows are missing if part of the store cannot be read. A count is then a `Lower` bound of the true count, and a
-//! minimum is an `Upper` bound. An `Unknown` value may go either way, and a `Doubtful` value's whole row may vanish.
-//! Anything that is not known to be safe is assumed to be unsafe.
+//! minimum is an `Upper` bound. An `Unknown` value may go either way, and a `Doubtful` value's row may be there only
+//! because others are missing. A bound holds an alert back, so whatever has no known direction is `Unknown`.
 //!
 //! | query | bound |
 //! |---|---|
 //! | `select count(*) …` | `Lower` |
 //! | `select 10 - count(*) …` | `Upper` |
 //! | `select avg(pid) …` | `Unknown` |
+//! | `select avg(n) from (select count(*) as n …)` | `Lower` |
+//! | `select count(*) … having avg(pid) > 5` | `Lower` |
 //! | `… having count(*) < 5` | `Doubtful` |
 //!
 //! Stored numbers are assumed not to be negative, so that a sum of durations or sizes can only rise. Recursion is
@@ -26,8 +28,11 @@ use datafusion::logical_expr::{
 };
 
 /// The functions whose result never falls when an argument rises.
-const RISING: [&str; 10] =
-    ["round", "floor", "ceil", "trunc", "sqrt", "greatest", "least", named_cast::OPERATOR, TO_KEY, FROM_KEY];
+#[rustfmt::skip]
+const RISING: [&str; 15] = [
+    "round", "floor", "ceil", "trunc", "sqrt", "greatest", "least", named_cast::OPERATOR, TO_KEY, FROM_KEY,
+    "date_trunc", "date_bin", "time_bucket", "to_unixtime", "unix_timestamp",
+];
 
 /// What is known of a column or an expression.
 #[derive(Debug, Clone, Copy)]
@@ -46,6 +51,11 @@ impl Value {
     fn and(self, other: Value) -> Value {
         Value { bound: self.bound.and(other.bound), is_signed: self.is_signed || other.is_signed }
     }
+
+    /// Returns what is known of the value once missing rows may replace its row by another.
+    fn replaceable(self) -> Value {
+        if self.bound == Bound::Exact { Value { bound: Bound::Unknown, ..self } } else { self }
+    }
 }
 
 /// Returns the bound of each column, or `None` if all columns are [`Bound::Doubtful`].
@@ -53,15 +63,29 @@ pub(super) fn bounds(plan: &LogicalPlan) -> Option<Vec<Bound>> {
     Some(columns(plan)?.iter().map(|column| column.bound).collect())
 }
 
-/// Returns what is known of each column, or `None` if the missing rows could remove one of the plan's rows.
+/// True unless the plan chooses among its groups by their values, as with `having count(*) > 5` or a `limit`.
+pub(super) fn has_all_groups(plan: &LogicalPlan) -> bool {
+    let is_exact = |condition: &Expr| Scope::from_inputs(plan).is_some_and(|it| it.bound(condition) == Bound::Exact);
+    let keeps_all = match plan {
+        LogicalPlan::Aggregate(_) => return true,
+        LogicalPlan::Limit(_) | LogicalPlan::Distinct(Distinct::On(_)) => false,
+        LogicalPlan::Filter(filter) => is_exact(&filter.predicate),
+        LogicalPlan::Join(join) => {
+            !matches!(join.join_type, JoinType::LeftAnti | JoinType::RightAnti) && join.filter.iter().all(is_exact)
+        }
+        _ => true,
+    };
+    keeps_all && plan.inputs().into_iter().all(has_all_groups)
+}
+
+/// Returns what is known of each column, or `None` if one of the plan's rows may be there only because others are missing.
 fn columns(plan: &LogicalPlan) -> Option<Vec<Value>> {
-    let inputs = plan.inputs().into_iter().map(|input| Some((input.schema().as_ref(), columns(input)?)));
-    let scope = Scope { inputs: inputs.collect::<Option<_>>()? };
+    let scope = Scope::from_inputs(plan)?;
     let width = plan.schema().fields().len();
     match plan {
         _ if scope.inputs.is_empty() => Some(vec![STORED; width]),
         LogicalPlan::Projection(projection) => Some(scope.values(&projection.expr)),
-        LogicalPlan::Filter(filter) => scope.bound(&filter.predicate).cannot_fall().then(|| scope.all()),
+        LogicalPlan::Filter(filter) => (!scope.bound(&filter.predicate).rests_on_absence()).then(|| scope.all()),
         LogicalPlan::Aggregate(aggregate) => scope.grouped(aggregate),
         LogicalPlan::Window(window) => Some([scope.all(), scope.values(&window.window_expr)].concat()),
         LogicalPlan::Join(join) => scope.joined(join),
@@ -72,8 +96,8 @@ fn columns(plan: &LogicalPlan) -> Option<Vec<Value>> {
             let nth = |at: usize| scope.inputs.iter().filter_map(move |(_, columns)| columns.get(at).copied());
             Some((0..width).map(|at| nth(at).fold(STORED, Value::and)).collect())
         }
-        LogicalPlan::Unnest(_) => scope.all().iter().all(|it| it.bound == Bound::Exact).then(|| vec![STORED; width]),
-        _ => None,
+        LogicalPlan::Unnest(_) if scope.all().iter().all(|it| it.bound == Bound::Exact) => Some(vec![STORED; width]),
+        _ => Some(vec![UNKNOWN; width]),
     }
 }
 
@@ -82,7 +106,12 @@ struct Scope<'p> {
     inputs: Vec<(&'p DFSchema, Vec<Value>)>,
 }
 
-impl Scope<'_> {
+impl<'p> Scope<'p> {
+    fn from_inputs(plan: &'p LogicalPlan) -> Option<Scope<'p>> {
+        let inputs = plan.inputs().into_iter().map(|input| Some((input.schema().as_ref(), columns(input)?)));
+        Some(Scope { inputs: inputs.collect::<Option<_>>()? })
+    }
+
     fn all(&self) -> Vec<Value> {
         self.inputs.iter().flat_map(|(_, columns)| columns.iter().copied()).collect()
     }
@@ -94,9 +123,6 @@ impl Scope<'_> {
     fn grouped(&self, aggregate: &Aggregate) -> Option<Vec<Value>> {
         let keys = grouping_set_to_exprlist(&aggregate.group_expr).ok()?;
         let mut columns: Vec<Value> = keys.into_iter().map(|key| self.value(key)).collect();
-        if columns.iter().any(|key| key.bound != Bound::Exact) {
-            return None;
-        }
         // An aggregate with grouping sets has one more column, which identifies the set.
         columns.resize(aggregate.schema.fields().len() - aggregate.aggr_expr.len(), STORED);
         Some([columns, self.values(&aggregate.aggr_expr)].concat())
@@ -104,35 +130,35 @@ impl Scope<'_> {
 
     fn joined(&self, join: &Join) -> Option<Vec<Value>> {
         let [(_, left), (_, right)] = self.inputs.as_slice() else { return None };
-        let mut keys = join.on.iter().flat_map(|(left, right)| [left, right]);
-        if keys.any(|key| self.bound(key) != Bound::Exact) || join.filter.iter().any(|it| !self.bound(it).cannot_fall())
-        {
+        if join.filter.iter().any(|condition| self.bound(condition).rests_on_absence()) {
             return None;
         }
+        // A row without a match may still get one, which would replace the nulls on the other side.
+        let optional = |side: &[Value]| Vec::from_iter(side.iter().map(|column| column.replaceable()));
         match join.join_type {
             JoinType::Inner => Some(self.all()),
             JoinType::LeftSemi => Some(left.clone()),
-            // A row without a match may still get one, which would replace the nulls on the other side.
-            JoinType::Left => Some([left.clone(), vec![UNKNOWN; right.len()]].concat()),
-            JoinType::Right => Some([vec![UNKNOWN; left.len()], right.clone()].concat()),
+            JoinType::RightSemi => Some(right.clone()),
+            JoinType::Left => Some([left.clone(), optional(right)].concat()),
+            JoinType::Right => Some([optional(left), right.clone()].concat()),
+            JoinType::Full => Some([optional(left), optional(right)].concat()),
             _ => None,
         }
     }
 
     /// Returns the bounds of the columns above a limit.
     ///
-    /// After a sort and a limit, missing rows could displace the current ones, so most columns could change in any way.
-    /// The first sort key is the exception. With `order by n desc limit 1`, a displacing row has an `n` at least as
-    /// high, so `n` can only rise.
+    /// After a sort and a limit, missing rows could displace the current ones, so a stored value could change in any way.
+    /// The first sort key is the exception. With `order by pid desc limit 1`, a displacing row has a `pid` at least as
+    /// high, so `pid` can only rise.
     fn limited(&self, limit: &Limit) -> Vec<Value> {
-        let mut columns = vec![UNKNOWN; limit.input.schema().fields().len()];
+        let mut columns = Vec::from_iter(self.all().into_iter().map(Value::replaceable));
         match limit.input.as_ref() {
             LogicalPlan::Sort(sort) => {
-                if let Some(key) = sort.expr.first()
+                if let Some(key) = sort.expr.first().filter(|key| self.bound(&key.expr) == Bound::Exact)
                     && let Some(at) = key.expr.try_as_col().and_then(|it| sort.input.schema().maybe_index_of_column(it))
                 {
-                    let bound = if key.asc { Bound::Upper } else { Bound::Lower };
-                    columns[at] = self.value(&key.expr).and(Value { bound, ..STORED });
+                    columns[at].bound = if key.asc { Bound::Upper } else { Bound::Lower };
                 }
                 columns
             }
@@ -190,7 +216,12 @@ impl Scope<'_> {
             Expr::Alias(_) | Expr::Cast(_) | Expr::TryCast(_) => operands,
             Expr::Not(_) => Value { bound: operands.bound.reversed(), ..STORED },
             Expr::Negative(_) => Value { bound: operands.bound.reversed(), is_signed: true },
-            Expr::ScalarFunction(call) if RISING.contains(&call.name()) => operands,
+            Expr::IsNull(_) if operands.bound != Bound::Exact => membership(true),
+            Expr::IsNotNull(_) if operands.bound != Bound::Exact => membership(false),
+            Expr::InList(_) | Expr::Between(_) => Value { bound: operands.bound.of_equality(), ..STORED },
+            Expr::ScalarFunction(call) if RISING.contains(&call.name()) || is_epoch(call.name(), &call.args) => {
+                operands
+            }
             Expr::ScalarFunction(call)
                 if operands.bound == Bound::Lower && is_null_as_zero(call.name(), &call.args) =>
             {
@@ -206,6 +237,7 @@ impl Scope<'_> {
         let both = left.and(right);
         let difference = left.bound.and(right.bound.reversed());
         match operator {
+            Operator::And if left.bound.rests_on_absence() || right.bound.rests_on_absence() => membership(true),
             Operator::Plus | Operator::And | Operator::Or => both,
             Operator::Minus => {
                 let is_time = |schema: &DFSchema| second.get_type(schema).is_ok_and(|kind| kind.is_temporal());
@@ -215,6 +247,13 @@ impl Scope<'_> {
             Operator::Divide if !both.is_signed => Value { bound: difference, ..STORED },
             Operator::Gt | Operator::GtEq => Value { bound: difference, ..STORED },
             Operator::Lt | Operator::LtEq => Value { bound: difference.reversed(), ..STORED },
+            Operator::NotEq if number(second) == Some(0.0) => Value { bound: difference, ..STORED },
+            // Not for `timestamp = (select max(timestamp) …)`, which picks a row, and tests no total.
+            Operator::Eq | Operator::NotEq
+                if number(first).or(number(second)).is_some() || left.bound == right.bound =>
+            {
+                Value { bound: both.bound.of_equality(), ..STORED }
+            }
             _ => Value { bound: both.bound.either_way(), ..both },
         }
     }
@@ -233,17 +272,26 @@ impl Scope<'_> {
     }
 
     fn aggregate(&self, name: &str, arguments: &[Expr], filter: Option<&Expr>) -> Value {
+        let measured = arguments.first().map_or(STORED, |first| self.value(first));
         let arguments = self.values(arguments).into_iter().fold(STORED, Value::and);
         let rising = Value { bound: Bound::Lower, ..STORED };
         match name {
-            _ if filter.is_some_and(|filter| !self.bound(filter).cannot_fall()) => UNKNOWN,
-            "count" | "approx_distinct" | "hashed_distinct" if arguments.bound == Bound::Exact => rising,
+            _ if filter.is_some_and(|filter| self.bound(filter).rests_on_absence()) => membership(true),
+            "count" | "approx_distinct" | "hashed_distinct" => rising,
+            // The mean or the minimum of counts is too low if the counts are.
+            _ if measured.bound.has_direction() => measured,
             "sum" if !arguments.is_signed => arguments.and(rising),
             "max" | "bool_or" => arguments.and(rising),
             "min" | "bool_and" => arguments.and(Value { bound: Bound::Upper, ..STORED }),
             _ => UNKNOWN,
         }
     }
+}
+
+/// True for `extract(epoch from …)`, which rises with its time or interval.
+fn is_epoch(function: &str, arguments: &[Expr]) -> bool {
+    let part = arguments.first().and_then(Expr::as_literal).and_then(|part| part.try_as_str().flatten());
+    function == "date_part" && part.is_some_and(|part| part.eq_ignore_ascii_case("epoch"))
 }
 
 fn first_column(query: &Subquery) -> Option<Value> {

@@ -13,7 +13,7 @@ mod tests;
 
 pub use bound::Bound;
 pub(crate) use lineage::Scope;
-pub use measure::Measure;
+pub use measure::{Measure, is_zero_if_absent, mark_zero_if_absent};
 
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::logical_expr::LogicalPlan;
@@ -32,8 +32,12 @@ pub fn notes(schema: &Schema) -> impl Iterator<Item = &str> {
 /// aggregates with rollups and statistics.
 pub(crate) fn described(schema: &Schema, plan: &LogicalPlan) -> SchemaRef {
     let mut columns = Lineage::default().of_plan(plan).into_iter();
-    let fields =
-        schema.fields().iter().map(|field| columns.next().unwrap_or_default().measure.mark(Field::clone(field)));
+    let has_all_groups = missing_rows::has_all_groups(plan);
+    let fields = schema.fields().iter().map(|field| {
+        let measure = columns.next().unwrap_or_default().measure;
+        let field = measure.mark(Field::clone(field));
+        if measure.adds_up && has_all_groups { mark_zero_if_absent(field) } else { field }
+    });
     let mut bounds = missing_rows::bounds(plan).unwrap_or_default().into_iter();
     let fields = fields.map(|field| bounds.next().unwrap_or(Bound::Doubtful).mark(field));
     Arc::new(Schema::new_with_metadata(Vec::from_iter(fields), schema.metadata().clone()))

@@ -1,5 +1,5 @@
 //! Tests the measures and bounds in a result's schema, across different ways to write the same SQL.
-use super::{Bound, Measure};
+use super::{Bound, Measure, is_zero_if_absent};
 use crate::{Config, Engine};
 use arrow::datatypes::SchemaRef;
 use object_store::memory::InMemory;
@@ -70,6 +70,18 @@ async fn the_last_column_says_what_missing_rows_could_do_to_it() {
         (by_logger("sum(count(*)) over ()", ""), Bound::Lower),
         (format!("with c as ({counts} union all {counts}) select max(n) from c"), Bound::Lower),
         ("select count(*) from messages where logger in (select service from spans)".to_owned(), Bound::Lower),
+        (by_logger("count(*)", "having avg(pid) > 5 and count(*) != 0"), Bound::Lower),
+        (by_logger("count(*)", "order by 2 limit 1"), Bound::Lower),
+        (format!("select avg(n) from ({counts})"), Bound::Lower),
+        (
+            format!("select coalesce(n, 0) from (values ('a')) as e (name) left join ({counts}) on name = logger"),
+            Bound::Lower,
+        ),
+        (by_logger("extract(epoch from now() - max(timestamp))", ""), Bound::Upper),
+        (by_logger("avg(pid)", "having count(*) > 5 and avg(pid) < 5"), Bound::Unknown),
+        ("select pid from messages where timestamp = (select max(timestamp) from messages)".to_owned(), Bound::Exact),
+        (by_logger("1", "having count(*) filter (where severity = 6) = 0"), Bound::Doubtful),
+        (by_logger("1", "having count(*) < 5 and max(pid) > 5"), Bound::Doubtful),
         (by_logger("min(pid)", ""), Bound::Upper),
         (by_logger("10 - count(*)", ""), Bound::Upper),
         (by_logger("now() - max(timestamp)", ""), Bound::Upper),
@@ -92,4 +104,18 @@ async fn the_last_column_says_what_missing_rows_could_do_to_it() {
         }
     }
     assert_eq!(wrong, []);
+}
+
+#[tokio::test]
+async fn an_absent_group_is_zero_only_if_the_result_has_all_counts() {
+    for (value, rest, expected) in [
+        ("count(*)", "order by 2", true),
+        ("sum(pid) / 60", "having logger <> 'test'", true),
+        ("avg(pid)", "", false),
+        ("count(*)", "having count(*) < 10", false),
+        ("count(*)", "order by 2 limit 5", false),
+    ] {
+        let sql = format!("select logger, {value} from messages where severity < 7 group by 1 {rest}");
+        assert_eq!(is_zero_if_absent(schema(&sql).await.field(1)), expected, "{sql}");
+    }
 }

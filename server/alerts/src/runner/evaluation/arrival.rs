@@ -289,7 +289,17 @@ impl Alerts {
             self.rows(Prepared { round: Some(Arc::clone(round)), ..query }, &everything, Arc::clone(&gap))
         };
 
-        let awaited = self.state.lock().samples_awaited_since.or(watch.known.downtime.map(|(stopped, _)| stopped));
+        // What metlog records itself says nothing about senders.
+        let sent = format!("and samples.labels not like '%{}%'", metlog_promql::RECORDED_LABEL);
+
+        let mut awaited = self.state.lock().samples_awaited_since;
+        // A server that has never looked must find the senders that it would still be waiting for if it had.
+        for condition in ["and name = 'up'", sent.as_str()] {
+            if awaited.is_none() {
+                let newest = latest_time(&run("max(timestamp)", now - WAIT_MAX, condition).await?)?;
+                awaited = newest.map(|newest| newest - WAIT_BESIDE_OTHERS);
+            }
+        }
         let since = awaited.unwrap_or(now).clamp(now - WAIT_MAX, now) - HISTORY;
         let columns = |labels: &str, time: &str| {
             format!(
@@ -300,8 +310,6 @@ impl Alerts {
 
         let mut targets =
             read_targets(&run(&columns("labels", "timestamp"), since, "and name = 'up' group by 1").await?)?;
-        // What metlog records itself says nothing about senders.
-        let sent = format!("and samples.labels not like '%{}%'", metlog_promql::RECORDED_LABEL);
         // Where nobody sends `up`, all samples together stand for one target.
         if targets.is_empty() {
             targets = read_targets(&run(&columns("'{}'", "date_trunc('second', timestamp)"), since, &sent).await?)?;
@@ -347,6 +355,11 @@ impl Alerts {
 fn texts(batch: &RecordBatch, column: usize) -> Result<Vec<String>, ArrowError> {
     let column = cast(batch.column(column), &DataType::Utf8)?;
     Ok(column.as_string::<i32>().iter().map(|text| text.unwrap_or_default().to_owned()).collect())
+}
+
+fn latest_time(batches: &[RecordBatch]) -> Result<Option<Micros>, ArrowError> {
+    let Some(batch) = batches.iter().find(|batch| batch.num_rows() > 0) else { return Ok(None) };
+    Ok(cast(batch.column(0), &DataType::Int64)?.as_primitive::<Int64Type>().iter().flatten().max())
 }
 
 fn read_targets(batches: &[RecordBatch]) -> Result<Vec<Target>, Failure> {

@@ -1,19 +1,21 @@
 //! Runs one rule's query for all the windows that the rule has not seen yet.
 //!
 //! Rows may still be on their way from the hosts that forward them. A window whose result may lack rows is *partial*,
-//! and the reason is called its *gap*. There are three kinds of window:
+//! and the reason is called its *gap*. There are four kinds of window:
 //!
 //! | kind | ends | purpose |
 //! |---|---|---|
+//! | late | before the last evaluation | finds breaches in [rows that arrived since](super::late) |
 //! | missed | between the last evaluation and the present window | finds breaches that are already over |
 //! | present | at the time up to which the rule's data has arrived | decides which alerts fire and resolve |
 //! | early | after the present window | fires sooner, although some rows are still on their way |
 use super::arrival::{Arrivals, is_heartbeat};
+use super::late::watched_tables;
 use super::reach::{Reach, longest_range};
-use crate::rule::instances::{compared_column, instances};
+use crate::rule::instances::{EvaluationError, Labels, all_values, compared_column, instances, is_silence_a_breach};
 use crate::rule::{Comparison, Rule};
 use crate::runner::Alerts;
-use crate::state::{Certainty, Examined, Finding};
+use crate::state::{Certainty, Examined, Finding, Groups, LateBreach, LateRows, Phase, RuleState, Tallies};
 use arrow::array::RecordBatch;
 use futures::FutureExt;
 use metlog_engine::output::MaybePartial;
@@ -26,6 +28,7 @@ use metlog_reports::parameter;
 use metlog_reports::range::{Micros, Range};
 use metlog_reports::statement::{Language, Prepared};
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -52,21 +55,44 @@ pub(super) struct Occasion {
     /// The same moment as `now`, by the monotonic clock.
     pub began: Instant,
     pub arrivals: Arrivals,
+    pub tallies: Tallies,
     pub round: Arc<Round>,
+}
+
+/// What the previous evaluations of a rule have left in its state.
+#[derive(Default)]
+pub(super) struct Memory {
+    examined: Option<Examined>,
+    pub groups: Groups,
+    late_rows: Option<LateRows>,
+    /// When the open alerts began.
+    open_since: Vec<Micros>,
+}
+
+impl Memory {
+    pub(super) fn from_state(state: &RuleState) -> Memory {
+        let open = state.alerts.values().filter(|tracked| tracked.alert.phase != Phase::Resolved);
+        Memory {
+            examined: state.examined,
+            groups: state.groups.clone(),
+            late_rows: state.late_rows.clone(),
+            open_since: open.map(|tracked| tracked.alert.since).collect(),
+        }
+    }
 }
 
 /// One evaluation of one rule.
 pub(super) struct Examination<'e> {
-    alerts: &'e Alerts,
-    rule: &'e Rule,
+    pub alerts: &'e Alerts,
+    pub rule: &'e Rule,
     /// The rule's expression and those of the recording rules that it reads, or the empty string for SQL.
     promql: String,
     /// Which time range the rule's query reads, and so whether past windows can be evaluated.
-    reach: Reach,
-    user: &'e Permissions,
-    occasion: &'e Occasion,
+    pub reach: Reach,
+    pub user: &'e Permissions,
+    pub occasion: &'e Occasion,
     /// The present, less the rule's `query_offset`.
-    latest: Micros,
+    pub latest: Micros,
     /// How far the rule's own data has arrived.
     arrivals: Arrivals,
     /// How far the results that the rule reads have been recorded.
@@ -77,6 +103,10 @@ pub(super) struct Examination<'e> {
 pub(super) struct Outcome {
     /// The result of each window, with the oldest window first.
     pub findings: Vec<Finding>,
+    /// The breaches in late rows, which come before the findings.
+    pub late: Vec<LateBreach>,
+    pub late_rows: Option<LateRows>,
+    pub groups: Groups,
     /// The reason why the present window lacks rows, if it does.
     pub gap: Option<String>,
     /// How far the rule has now read, which is where the next evaluation continues.
@@ -103,23 +133,22 @@ impl<'e> Examination<'e> {
         Examination { alerts, rule, promql, reach, user, occasion, latest, arrivals, recorded_until }
     }
 
-    /// Evaluates the missed, present and early windows. `before` says how far the previous evaluation got.
+    /// Evaluates all kinds of window.
     ///
     /// # Errors
     /// If the present window cannot be evaluated.
-    pub(super) async fn run(&self, before: Option<Examined>) -> Result<Outcome, Error> {
+    pub(super) async fn run(&self, memory: Memory) -> Result<Outcome, Error> {
         let now = self.occasion.now;
         let rule = self.rule;
         let window = self.window();
-        let can_look_back = match self.reach {
-            Reach::Window => true,
-            Reach::Since(_) => self.alerts.can_rewind,
-            Reach::Timeless => false,
-        };
+        let can_look_back = self.can_look_back();
+        let Memory { examined: before, mut groups, late_rows, open_since } = memory;
 
         let is_new = before.is_none();
         // If the clock was set back, the rule forgets its progress and starts again from the present.
         let before = before.filter(|before| before.partly <= now && can_look_back);
+
+        let late_rows = late_rows.filter(|_| before.is_some());
 
         // The present window ends where the data ends, but never before `before.partly`, the end of the last window
         // that was read.
@@ -140,9 +169,9 @@ impl<'e> Examination<'e> {
         let gap = present.gap.clone();
         let before = before.unwrap_or(Examined { wholly: end, partly: end });
         let examined = Examined { wholly: if gap.is_none() { end } else { before.wholly }, partly: end };
-        let (mut findings, skipped) = match present.certainty {
+        let (mut findings, mut skipped) = match present.certainty {
             Certainty::Complete => self.catch_up(before.wholly, end).await,
-            // The result can prove breaches, but rows are missing. So catch up only on the windows after
+            // The result's breaches count, but rows are missing. So catch up only on the windows after
             // `before.partly`, which were never read. `examined.wholly`, the end of the last complete window, stays
             // behind, so the partial windows are read again once the rows are there.
             Certainty::Breaches => (self.catch_up(before.partly, end).await.0, 0),
@@ -151,8 +180,11 @@ impl<'e> Examination<'e> {
 
         // A rule with `for` (here `hold`) fires only after an unbroken series of breaches. An early window may show no
         // breach merely because its rows have not arrived, which would break the series. Such a rule skips the early
-        // windows.
-        let looks_ahead = rule.hold == 0 && present.withstands_gaps && !incidents::is_read_by(&rule.statement.text);
+        // windows. So does one on a ratio or a percentile, which the first few rows would decide.
+        let looks_ahead = rule.hold == 0 && present.proves_breaches && !incidents::is_read_by(&rule.statement.text);
+        // Late rows cannot cause a breach that missing rows explain.
+        let watches = self.alerts.can_rewind && present.withstands_gaps && !watched_tables(rule).is_empty();
+        let present_at = findings.len();
         findings.push(present);
         let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| self.latest.saturating_sub(window.saturating_mul(back)));
         let early: Vec<Micros> = early.filter(|early| looks_ahead && *early > end).collect();
@@ -161,12 +193,34 @@ impl<'e> Examination<'e> {
             findings.extend(self.read(end, false).await.ok());
         }
 
+        self.add_silent_groups(&mut findings, &mut groups, &open_since).await;
+
+        let mut late_rows =
+            watches.then(|| late_rows.unwrap_or_else(|| LateRows::new(now, self.occasion.tallies.serial)));
+        let mut late = Vec::new();
+        if let Some(late_rows) = &mut late_rows {
+            late_rows.note_findings(&findings, before.partly);
+            let (breaches, unexamined) = self.late_breaches(late_rows, before.partly, &findings[present_at]).await;
+            late = breaches;
+            skipped += unexamined;
+        }
+
         let first_breach = findings.iter().find(|it| !it.evaluation.breaches.is_empty()).map(|it| it.end);
         let exceptions = match first_breach {
             Some(end) if reads_exceptions(rule) => self.new_exceptions(end - window).await,
             _ => Vec::new(),
         };
-        Ok(Outcome { findings, gap: gap.or_else(|| self.arrivals.silence()), examined, skipped, exceptions })
+        let gap = gap.or_else(|| self.arrivals.silence());
+        Ok(Outcome { findings, late, late_rows, groups, gap, examined, skipped, exceptions })
+    }
+
+    /// Returns true if past windows can be evaluated.
+    pub(super) fn can_look_back(&self) -> bool {
+        match self.reach {
+            Reach::Window => true,
+            Reach::Since(_) => self.alerts.can_rewind,
+            Reach::Timeless => false,
+        }
     }
 
     /// Evaluates the missed windows that end between `after` and `before`. Also returns how much of that time could not
@@ -199,10 +253,14 @@ impl<'e> Examination<'e> {
     /// Evaluates the window that ends at `end`. If `is_settled` is false, rows may be missing even though the result is
     /// not marked as partial.
     async fn read(&self, end: Micros, is_settled: bool) -> Result<Finding, Error> {
+        self.read_at(end, is_settled, self.moment(end)).await
+    }
+
+    /// Like [`Examination::read`], but as of a given moment.
+    pub(super) async fn read_at(&self, end: Micros, is_settled: bool, as_of: Option<AsOf>) -> Result<Finding, Error> {
         let rule = self.rule;
         let gap = Arc::default();
         let incidents = Mutex::default();
-        let as_of = self.moment(end);
         let range = if self.promql.is_empty() { self.window() } else { longest_range(&self.promql) };
         let lacking =
             if is_heartbeat(&self.promql) { Vec::new() } else { self.arrivals.lacking(end, range, rule.every) };
@@ -217,7 +275,8 @@ impl<'e> Examination<'e> {
         // concerns only recent rows. Any other gap may hide older rows, so that an old exception can seem new, and the
         // result cannot prove a breach.
         let lacks_history = reads_exceptions(rule) && gap.as_ref().is_some_and(|why| !why.starts_with("unstored rows"));
-        let withstands_gaps = !lacks_history && withstands_gaps(rule, &rows);
+        let bound = if lacks_history { Bound::Doubtful } else { bound_of_breaches(rule, &rows) };
+        let withstands_gaps = !bound.rests_on_absence();
         let certainty = match (is_settled && gap.is_none(), withstands_gaps) {
             (true, _) => Certainty::Complete,
             (false, true) => Certainty::Breaches,
@@ -225,7 +284,9 @@ impl<'e> Examination<'e> {
         };
 
         let evaluation = instances(rule, if certainty == Certainty::Nothing { &[] } else { &rows });
-        let evaluation = evaluation.map_err(|error| Error::new(ErrorKind::Request, error.to_string()))?;
+        let evaluation = evaluation.map_err(invalid_result)?;
+        let groups = is_silence_a_breach(rule, &rows).then(|| all_values(rule, &rows));
+        let groups = groups.transpose().map_err(invalid_result)?;
         let measure = rule.measure(&rows);
         let name = |batch: &RecordBatch| {
             Some(batch.schema_ref().field(compared_column(rule, batch.schema_ref()).ok()?).name().clone())
@@ -241,13 +302,21 @@ impl<'e> Examination<'e> {
             certainty,
             lacking,
             withstands_gaps,
-            was_missed: false,
+            proves_breaches: bound.cannot_fall(),
+            groups,
             gap,
             measure,
             column,
             notes,
             incidents,
+            ..Finding::default()
         })
+    }
+
+    /// Returns the value of each group in the window that ends at `end`.
+    pub(super) async fn values(&self, end: Micros, as_of: Option<AsOf>) -> Result<BTreeMap<Labels, f64>, Error> {
+        let rows = self.rule.rows(end, |query| self.rows(Prepared { as_of, ..query }, Arc::default())).await?;
+        all_values(self.rule, &rows).map_err(invalid_result)
     }
 
     fn reports_absence(&self) -> bool {
@@ -255,18 +324,20 @@ impl<'e> Examination<'e> {
     }
 
     /// Returns the length of the time that one query reads.
-    fn window(&self) -> Micros {
+    pub(super) fn window(&self) -> Micros {
         if let Reach::Since(length) = self.reach { length } else { self.rule.window }
     }
 
     /// Returns the time at which the query for a window appears to run. That time is never after `Occasion::now`, since
     /// the shared listing of the warehouse may lack files that were stored later.
-    fn moment(&self, end: Micros) -> Option<AsOf> {
+    pub(super) fn moment(&self, end: Micros) -> Option<AsOf> {
         let Occasion { now, began, .. } = *self.occasion;
         let lateness = now - end + began.elapsed().as_micros() as Micros;
         match self.reach {
-            Reach::Window => Some(AsOf { now, hides_later_rows: false }),
-            Reach::Since(length) => Some(AsOf { now: end, hides_later_rows: lateness > length / OVERSHOOT_FRACTION }),
+            Reach::Window => Some(AsOf { now, hides_later_rows: false, arrived_before: None }),
+            Reach::Since(length) => {
+                Some(AsOf { now: end, hides_later_rows: lateness > length / OVERSHOOT_FRACTION, arrived_before: None })
+            }
             Reach::Timeless => None,
         }
     }
@@ -337,18 +408,22 @@ fn reads_exceptions(rule: &Rule) -> bool {
     parameter::names(&rule.statement.text).contains(&exceptions::PARAMETER)
 }
 
-/// Returns true if a breach in `rows` would remain a breach whatever rows are missing.
-fn withstands_gaps(rule: &Rule, rows: &[RecordBatch]) -> bool {
-    let Some(schema) = rows.last().map(RecordBatch::schema) else { return false };
-    let Ok(column) = compared_column(rule, &schema) else { return false };
+fn invalid_result(error: EvaluationError) -> Error {
+    Error::new(ErrorKind::Request, error.to_string())
+}
+
+/// Returns what missing rows could do to the condition that a row breaches the threshold.
+fn bound_of_breaches(rule: &Rule, rows: &[RecordBatch]) -> Bound {
+    let Some(schema) = rows.last().map(RecordBatch::schema) else { return Bound::Doubtful };
+    let Ok(column) = compared_column(rule, &schema) else { return Bound::Doubtful };
     // The engine marks each column with how missing rows could change its values. A count can only rise, for example.
     let bound = Bound::from_column(schema.field(column));
     match rule.comparison {
-        Comparison::Any => bound != Bound::Doubtful,
-        Comparison::Above | Comparison::AtLeast => bound.cannot_fall(),
-        Comparison::Below | Comparison::AtMost => bound.reversed().cannot_fall(),
+        Comparison::Any if bound.has_direction() => Bound::Exact,
+        Comparison::Any | Comparison::Above | Comparison::AtLeast => bound,
+        Comparison::Below | Comparison::AtMost => bound.reversed(),
         // A count that is not 0 cannot become 0 through more rows.
-        Comparison::Other if rule.threshold == 0.0 => bound.cannot_fall(),
-        Comparison::Equal | Comparison::Other => bound == Bound::Exact,
+        Comparison::Other if rule.threshold == 0.0 => bound,
+        Comparison::Equal | Comparison::Other => bound.of_equality(),
     }
 }

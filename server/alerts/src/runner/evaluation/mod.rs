@@ -5,9 +5,12 @@
 //! in the warehouse. The rules that are due together form one [`metlog_engine::Round`].
 pub(crate) mod arrival;
 mod baselines;
+pub(crate) mod counting;
 mod examine;
+mod late;
 mod reach;
 mod senders;
+mod silent;
 
 use crate::route::Route;
 use crate::rule::template::Server;
@@ -16,7 +19,7 @@ use crate::rules::Rules;
 use crate::runner::Alerts;
 use crate::runner::schedule::Schedule;
 use crate::state::{Finding, OUTAGE, PresentScope, RuleState, Scope, State};
-use examine::{Examination, Occasion, Outcome};
+use examine::{Examination, Memory, Occasion, Outcome};
 use futures::future::join_all;
 use metlog_engine::{Error, Permissions};
 use metlog_model::time::{MINUTE, SECOND, rfc3339};
@@ -143,7 +146,7 @@ impl Alerts {
             if let Some(own) =
                 state.rules.get_mut(&rule.name).filter(|_| previous.is_some_and(|it| !it.is_same_check(rule)))
             {
-                own.examined = None;
+                own.forget_progress();
                 own.unit.clear();
             }
             // Evaluate a newly saved or edited rule at once, since the author expects to see the effect.
@@ -182,9 +185,11 @@ impl Alerts {
     pub(crate) async fn evaluate(&self, jobs: Vec<Job>, now: Micros, stored_until: Option<Micros>) {
         let began = Instant::now();
         let round = Arc::default();
+        let watched = jobs.iter().flat_map(|job| late::watched_tables(&job.rule)).collect();
+        let tallies = self.tallies(watched, now, &round).await;
         let reads_samples = jobs.iter().any(|job| job.rule.is_promql());
         let arrivals = self.arrivals(now, stored_until, reads_samples, &round).await;
-        let occasion = Occasion { now, began, arrivals, round };
+        let occasion = Occasion { now, began, arrivals, tallies, round };
         // The schedule runs rules one after another, but starts the next one anyway if a rule takes too long. The first
         // rule lists the store for the whole round, so it is allowed more time. That time grows with `served`, the
         // number of rules that will use its listing.
@@ -202,10 +207,19 @@ impl Alerts {
         let now = occasion.now;
         let Job { rule, user, .. } = job;
         let _running = Running(&self.schedule, &rule.name);
-        let before = self.state.lock().rules.get(&rule.name).and_then(|known| known.examined);
-        let examination = Examination::new(self, rule, user, occasion, now - rule.details.query_offset);
+        let memory = self.state.lock().rules.get(&rule.name).map(Memory::from_state).unwrap_or_default();
+        let groups = memory.groups.clone();
+        // PromQL's `rate(a[5m]) < 1` returns no healthy series, so only the query without it shows which are silent.
+        let unfiltered = rule.with_own_threshold().filter(|it| it.comparison.is_downward() && it.minds_silence());
+        let examination = Examination::new(
+            self,
+            unfiltered.as_ref().unwrap_or(rule),
+            user,
+            occasion,
+            now - rule.details.query_offset,
+        );
         let read = async {
-            let outcome = examination.run(before).await;
+            let outcome = examination.run(memory).await;
             let Some(found) = outcome.as_ref().ok().and_then(|it| it.findings.last()) else { return (outcome, None) };
             let run = |query| examination.rows(query, Arc::default());
             let unit = rule.details.units.read(rule, &found.column, found.end, run).await;
@@ -214,6 +228,10 @@ impl Alerts {
         let span = tracing::info_span!("rule", name = rule.name);
         let (outcome, unit) = self.schedule.in_turn(served, read).instrument(span.clone()).await;
         span.in_scope(|| self.log_outcome(job, &outcome));
+        // An erasure, or an alert from another server, has changed which groups the result must account for.
+        if self.state.lock().rules.get(&rule.name).is_some_and(|own| own.groups != groups) {
+            return self.schedule.request(&rule.name);
+        }
         // Discard the result if, while the query ran, the rule was edited or its permissions changed. The permissions
         // decide who may see the rule's alerts, so the result could otherwise reach the wrong users.
         let has_same_access = self.saved_rules.permissions(&rule.name).is_some_and(|it| it.loggers() == user.loggers());
@@ -248,9 +266,14 @@ impl Alerts {
                 let why = format!("there are more alerts than the `limit` of {limit}");
                 state.failed(&rule.name, Some(rule), &why, now);
             }
-            Ok(Outcome { findings, gap, examined, skipped, exceptions }) => {
+            Ok(Outcome { findings, late, late_rows, groups, gap, examined, skipped, exceptions }) => {
                 own.gap = gap;
                 own.examined = Some(examined);
+                own.groups = groups;
+                own.late_rows = late_rows;
+                for breach in late {
+                    own.record_late(rule, breach, now);
+                }
                 for finding in findings {
                     own.record(rule, finding, now);
                 }

@@ -1,6 +1,6 @@
-//! The form for a new silence, and the handler that ends a silence early.
+//! The form for a new silence or a dismissal, and the handler that ends a silence early.
 use super::notice;
-use crate::part::alert::{LABEL, labels, may_change, report_link};
+use crate::part::alert::{DISMISS, LABEL, labels, may_change, report_link};
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::reports::draft::{Fields, status};
@@ -19,6 +19,10 @@ fn labels_of(request: &RequestContext) -> Labels {
         Some((name.strip_prefix(LABEL)?.to_owned(), value.strip_prefix('=').unwrap_or(value).to_owned()))
     };
     request.parameters.iter().filter_map(label).collect()
+}
+
+fn is_dismissal(request: &RequestContext) -> bool {
+    request.get(DISMISS).is_some()
 }
 
 /// Parses the end of a silence, given either as a duration from now or as a time.
@@ -54,6 +58,9 @@ fn finish(request: &RequestContext, outcome: Result<Option<String>, SilenceError
 pub(super) async fn new(request: RequestContext) -> Response {
     let mut fields = Fields::default();
     fields.set("until", "2h");
+    if is_dismissal(&request) {
+        fields.set("reason", "Retired");
+    }
     form(&request, &fields, None)
 }
 
@@ -63,10 +70,15 @@ pub(super) async fn create(request: RequestContext, body: String) -> Response {
         let alerts = request.site.alerts.as_ref().ok_or(SilenceError::NotFound)?;
         let silence = Silence {
             rule: request.get("rule").unwrap_or_default().to_owned(),
-            until: end_of(request.calendar(), fields.get("until"), request.now)?,
             author: fields.text("author").unwrap_or_default(),
             reason: fields.text("reason").unwrap_or_default(),
             labels: labels_of(&request),
+            ..Silence::default()
+        };
+        let silence = if is_dismissal(&request) {
+            silence.into_dismissal(request.now)
+        } else {
+            Silence { until: end_of(request.calendar(), fields.get("until"), request.now)?, ..silence }
         };
         alerts.silence(silence, &request.rights, request.now).await
     };
@@ -97,29 +109,34 @@ fn form(request: &RequestContext, fields: &Fields, error: Option<&SilenceError>)
     }
 
     let narrowed = labels_of(request);
-    let mut page = request.page("New silence");
+    let dismisses = is_dismissal(request);
+    let mut page = request.page(if dismisses { "Dismiss a silent group" } else { "New silence" });
     page.status(error.map_or(StatusCode::OK, status_of));
     page.now(html! { form.card.draft method="post" {
         @if let Some(error) = error {
-            div.fault role="alert" { p { strong { "Nothing was silenced. " } (visible(&error.to_string())) } }
+            div.fault role="alert" { p { strong { "Nothing was " @if dismisses { "dismissed. " } @else { "silenced. " } } (visible(&error.to_string())) } }
         }
         p {
-            "Holds back the notifications of " a href=(report_link(request, &name)) { (visible(&state.title)) }
+            @if dismisses { "Stops expecting rows in " } @else { "Holds back the notifications of " }
+            a href=(report_link(request, &name)) { (visible(&state.title)) }
             @if narrowed.is_empty() { ", for all of its alerts." } @else { ", for the alerts with " (labels(&narrowed)) }
         }
         label { "Reason" input name="reason" value=(fields.get("reason")) required maxlength=(REASON_MAX) autocomplete="off" autofocus; }
         div.row {
-            label {
+            @if !dismisses { label {
                 span { "End: a duration, or a time in " (request.calendar().name()) }
                 input name="until" value=(fields.get("until")) placeholder="2h" autocomplete="off" spellcheck="false";
-            }
+            } }
             @if request.rights.user().is_none() {
                 label { "Your name" input name="author" value=(fields.get("author")) required maxlength=(AUTHOR_MAX) autocomplete="name"; }
             }
         }
-        p.note { "The rule is still evaluated, on all servers. Alerts that still fire at the end are sent then." }
+        p.note {
+            @if dismisses { "The alert resolves, on all servers. If the group has rows again, the rule watches it as before." }
+            @else { "The rule is still evaluated, on all servers. Alerts that still fire at the end are sent then." }
+        }
         div.actions {
-            button.primary type="submit" { "Silence" }
+            button.primary type="submit" { @if dismisses { "Dismiss" } @else { "Silence" } }
             a.button href=(request.link("/alerts", &[])) { "Cancel" }
         }
     } });

@@ -15,7 +15,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use futures::{StreamExt, stream};
 use maud::{Html, html};
-use metlog_alerts::{Labels, Rule, compared_value, values};
+use metlog_alerts::{Labels, Rule, compared_value, is_silence_a_breach, values};
 use metlog_reports::chart::{Column, Kind};
 use metlog_reports::number::span;
 use metlog_reports::range::Micros;
@@ -154,7 +154,12 @@ pub(super) async fn chart(request: &RequestContext, rule: &Rule, value: &Column)
     let times: Vec<Micros> = newest_first[..found.len()].iter().rev().copied().collect();
     let mut lines: BTreeMap<Labels, Vec<Option<f64>>> = BTreeMap::new();
     for (at, batches) in found.into_iter().rev().enumerate() {
-        for (labels, value) in values(rule, &batches?)? {
+        let batches = batches?;
+        // A chart's query has its own rows for silent groups.
+        if is_silence_a_breach(rule, &batches) && !rule.details.is_chart {
+            lines.values_mut().for_each(|line| line[at] = Some(0.0));
+        }
+        for (labels, value) in values(rule, &batches)? {
             lines.entry(labels).or_insert_with(|| vec![None; times.len()])[at] = Some(value);
         }
     }
