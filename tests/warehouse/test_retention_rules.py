@@ -20,7 +20,7 @@ import otlp_points
 import pytest
 import requests
 from metlog_process import Metlog, all_stored, free_port, until
-from reloading import reload
+from reloading import edit, reload
 
 SEED = int(os.environ.get("METLOG_RETENTION_SEED", "1"))
 CASES = int(os.environ.get("METLOG_RETENTION_CASES", "3"))
@@ -277,10 +277,22 @@ def test_a_similar_name_stops_nothing_once_a_row_has_the_rule_s_own(start_metlog
     assert metlog.sql("select type from messages") == [{"type": "order"}]
 
 
-def test_indexes_rollups_and_other_engines_follow_a_rule_that_a_reload_adds(start_metlog):
-    metlog, post = start(
-        start_metlog, '[warehouse]\ninterval = "200ms"\n', environment={"METLOG_LOG": "warn,metlog=info"}
-    )
+def test_a_reload_applies_a_rule_and_the_log_names_it(start_metlog):
+    metlog, post = start(start_metlog, '[warehouse]\ninterval = "1s"\n', environment={"METLOG_LOG": "warn,metlog=info"})
+    post("/api/messages", [{"type": kind, "timestamp": ago(3).isoformat()} for kind in ("view", "order")])
+    post("/api/messages", {"type": "now"})
+    metlog.stop()
+    run(metlog.binary, "compact", "--config", metlog.config)
+    metlog.start()
+
+    assert "lacks the key" in reload(metlog, new=rule("messages", "fields.plan!=pro", 2), code=2)
+    reload(metlog, "fields.plan!=pro", "type=view")
+    log = metlog.folder / "metlog.log"
+    until("the view expires", lambda: "expired by the rule `type=view`" in log.read_text(), 120)
+
+
+def test_indexes_rollups_and_other_engines_follow_a_rule(start_metlog):
+    metlog, post = start(start_metlog, otlp_points.NO_COMPACTOR)
     # Six busy hours of one day, so that they get search indexes, rollups and daily objects.
     day = ago(6).replace(hour=1, minute=0, second=0, microsecond=0)
     times = [day + datetime.timedelta(seconds=10 * step + 5) for step in range(6 * 360)]
@@ -333,25 +345,8 @@ def test_indexes_rollups_and_other_engines_follow_a_rule_that_a_reload_adds(star
 
     count = len(times)
     assert answers() == [{"view": count, "order": count}, [count, count], {"views": count, "orders": count}]
-    assert "lacks the key" in reload(metlog, new=rule("messages", "fields.plan!=pro", 2), code=2)
-    reload(
-        metlog,
-        rule("messages", "fields.plan!=pro", 2),
-        rule("messages", "type=view", 2) + rule("metrics", "name=views", 2),
-    )
-    expected = [{"order": count}, [0, count], {"orders": count}]
-
-    def has_expired():
-        # A query fails if an object is deleted while it reads.
-        try:
-            return answers() == expected
-        except AssertionError:
-            return False
-
-    until("the views expire", has_expired, 120)
     metlog.stop()
-    assert "expired by the rule `type=view`" in (metlog.folder / "metlog.log").read_text()
-
+    edit(metlog, "", rule("messages", "type=view", 2) + rule("metrics", "name=views", 2))
     run(metlog.binary, "compact", "--config", metlog.config)
     assert "nothing is damaged" in run(metlog.binary, "verify", "--config", metlog.config)
     for table, column, left in [("messages", "type", "order"), ("metrics", "name", "orders")]:
@@ -361,4 +356,4 @@ def test_indexes_rollups_and_other_engines_follow_a_rule_that_a_reload_adds(star
             "now": 1,
         }
     metlog.start()
-    assert answers() == expected
+    assert answers() == [{"order": count}, [0, count], {"orders": count}]
