@@ -4,6 +4,7 @@ mod error;
 mod lines;
 mod open;
 mod promql;
+mod report;
 mod resend;
 mod severity;
 mod ship;
@@ -16,6 +17,7 @@ pub(crate) use lines::TemplateOptions;
 pub(crate) use metlog_daemon::arguments::*;
 pub(crate) use open::{FromFilesOptions, ImportOptions, OpenOptions};
 pub(crate) use promql::PromqlOptions;
+pub(crate) use report::ReportOptions;
 pub(crate) use resend::ResendOptions;
 pub(crate) use ship::{ReplayOptions, SendOptions};
 pub(crate) use warehouse::{CompactOptions, DeleteOptions, TableName, VerifyOptions, WarehouseOptions};
@@ -68,7 +70,7 @@ pub(crate) enum Command {
         after_help = "Examples:\n  metlog serve --config metlog.toml\n  metlog serve --warehouse s3://logs/metlog --http 127.0.0.1:8080"
     )]
     Serve(ServeOptions),
-    /// Run an SQL or PromQL query on the running server, or directly on a warehouse or log files.
+    /// Run SQL, PromQL or a report on the running server, or directly on a warehouse or log files.
     #[command(after_help = QUERY_HELP)]
     Query(Box<QueryOptions>),
     /// Send one message. Exits with 1 if it was not sent, or nothing is listening.
@@ -163,6 +165,7 @@ const QUERY_HELP: &str = "Examples:
   metlog query --warehouse s3://logs/metlog \"select count(*) from messages where dt = '2026-01-02'\"
   metlog query --from-files 'app*.log' \"select severity, count(*) from messages group by severity\"
   metlog query -f report.sql
+  metlog query --report revenue --from \"last month\" --to \"this month\" --zone Europe/Berlin --set currency=USD
   metlog query --promql --from -1h 'sum by (job) (rate(http_requests_total[5m]))'
   metlog query                    (a prompt, with history and completion)
 
@@ -259,6 +262,8 @@ pub(crate) struct QueryOptions {
     pub file: Option<PathBuf>,
     #[command(flatten)]
     pub promql: PromqlOptions,
+    #[command(flatten)]
+    pub report: ReportOptions,
     /// The query; `-` reads queries from stdin. Without a query, a prompt opens if stdin is a terminal.
     pub sql: Option<String>,
     #[command(flatten)]

@@ -1,7 +1,4 @@
 //! The options of `metlog query` for PromQL.
-#[path = "report.rs"]
-mod report;
-
 use clap::Args;
 
 /// Whether the query is PromQL, and how often it is evaluated.
@@ -13,8 +10,6 @@ pub(crate) struct PromqlOptions {
     /// The time between evaluations, such as 1m; the default gives up to about 100 steps.
     #[arg(long, value_name = "DURATION", requires_all = ["is_promql", "from"], value_parser = milliseconds)]
     pub step: Option<i64>,
-    #[command(flatten)]
-    pub report: report::ReportOptions,
 }
 
 fn milliseconds(text: &str) -> Result<i64, &'static str> {

@@ -80,11 +80,8 @@ pub(crate) fn run_on(
     reading: &ProgressBar,
 ) -> Result<(), Failure> {
     let engine = without_rows(empty_directory, options)?.with_messages(messages);
-    let source = Source {
-        place: Place::Warehouse(Box::new(engine)),
-        is_strict: true,
-        arguments: options.promql.report.arguments(),
-    };
+    let source =
+        Source { place: Place::Warehouse(Box::new(engine)), is_strict: true, arguments: options.report.arguments() };
     let runtime = Runtime::new().map_err(Failure::failed)?;
     run_with(options, &runtime, &source, &|| Printer { reading: reading.clone(), ..printer(options) })
 }
@@ -103,7 +100,7 @@ fn run_with(
     source: &Source,
     printer: &dyn Fn() -> Printer,
 ) -> Result<(), Failure> {
-    if let Some(name) = &options.promql.report.report {
+    if let Some(name) = &options.report.report {
         let mut printer = printer();
         runtime.block_on(report::run(source, name, &mut printer))?;
         return printer.finish();
@@ -154,7 +151,7 @@ pub(crate) fn check(options: &mut QueryOptions, empty_directory: &Path) -> Resul
     };
     let runtime = runtime()?;
     let engine = without_rows(empty_directory, options)?;
-    let arguments = options.promql.report.arguments();
+    let arguments = options.report.arguments();
     arguments.check(&text, now()).map_err(misused)?;
     let mut reads_metrics = false;
     for query in statements(&text) {
@@ -265,10 +262,10 @@ impl Source {
             None => Place::Server(ApiClient::new(&options.server)?),
         };
         // Only a person at the prompt is sure to see that a result is partial.
-        let has_query = options.sql.is_some() || options.file.is_some() || options.promql.report.report.is_some();
+        let has_query = options.sql.is_some() || options.file.is_some() || options.report.report.is_some();
         let is_prompt = !has_query && stdin().is_terminal();
         let is_strict = options.strict || !(options.partial || is_prompt);
-        Ok(Source { place, is_strict, arguments: options.promql.report.arguments() })
+        Ok(Source { place, is_strict, arguments: options.report.arguments() })
     }
 
     /// Runs one query, and passes the result to `take`.

@@ -115,7 +115,8 @@ fn not_found(catalog: &ReportCatalog, name: &str) -> ApiError {
 
 /// Gives the request the caller's range and zone, or else the report's own. Returns false if neither has a range.
 fn set_range(request: &mut RequestContext, report: &Report, given: &Arguments) -> Result<bool, Error> {
-    let calendar = given.calendar()?.unwrap_or_default();
+    let own = report.schedule.as_ref().map(|schedule| schedule.calendar);
+    let calendar = given.calendar()?.or(own).unwrap_or_default();
     request.parameters = vec![("zone".to_owned(), calendar.name())];
     request.zone = Zone::Local;
 

@@ -5,7 +5,7 @@
 //! is made by evaluating the rule for a series of earlier times.
 use super::alert::rows;
 use super::draft::Fields;
-use super::{fields, form};
+use super::form;
 use crate::part::chart::{Chart, Links, Series};
 use crate::part::marks::Marks;
 use crate::part::measure::pinned;
@@ -19,7 +19,7 @@ use metlog_alerts::{Labels, Rule, compared_value, is_silence_a_breach, values};
 use metlog_reports::chart::{Column, Kind};
 use metlog_reports::number::span;
 use metlog_reports::range::Micros;
-use metlog_reports::report::Report;
+use metlog_reports::report::{Input, Report};
 use metlog_reports::statement::{Language, Statement};
 use metlog_reports::{exceptions, unit};
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ impl Values {
         let unit = report.chart.clone().unwrap_or_default().unit;
         // Ignore the report's `[chart]`. A chart type can change the measure that is drawn, as from a rate to a count,
         // but the rule still compares the original measure.
-        let query = fields::read(&report.parameters, &[]).fill(&Report { chart: None, ..report.clone() });
+        let query = Input::new(&report.parameters, &[]).fill(&Report { chart: None, ..report.clone() });
         let Some(chart) = query.ok().and_then(|query| query.chart) else { return Values { columns: Vec::new(), unit } };
         // Ignore an error here, since drawing the chart will show it.
         let mut columns = chart_kinds::columns(request, &chart).await.unwrap_or_default();

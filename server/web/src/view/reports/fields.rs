@@ -5,10 +5,6 @@ use maud::{Html, html};
 pub(in crate::view) use metlog_reports::report::chosen;
 use metlog_reports::report::{Input, NONE_CHOSEN, Parameter, ParameterType};
 
-pub(super) fn read<'p>(parameters: &'p [Parameter], input: &[(String, String)]) -> Input<'p> {
-    Input::new(parameters, input)
-}
-
 /// Renders the form with a control for each parameter.
 pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, typed: &Input<'_>) -> Html {
     html! {
