@@ -84,8 +84,11 @@ def test_readers_fail_or_mark_their_response(start_metlog, unavailable_store):
         f"/traces/{TRACE}/export",
         f"/traces/{TRACE}/export?format=csv",
         "/explore/export?format=csv&sql=select+name+from+spans",
+        "/api/reports/fields?format=spreadsheet",
     ]:
         status, _, body = request(metlog.http, path)
         assert (status, "missing" in body) == (503, True), f"{path}: {body}"
+    status, _, body = request(metlog.http, "/api/reports/fields?format=csv")
+    assert (status, "partial=true" in body) == (503, True), body
     # The store never returns, so the span stays in the journal.
     metlog.kill()
