@@ -156,7 +156,9 @@ fn across_series(aggregation: &Aggregation, series: Bound) -> Bound {
         _ if series == Bound::Doubtful => series,
         Aggregation::Reduce(Reduction::Group) => Bound::Exact,
         Aggregation::Reduce(Reduction::Count) => Bound::Lower,
-        // The mean or the minimum of rates is too low if the rates are.
+        // A series that is missing may raise or lower a mean.
+        Aggregation::Reduce(Reduction::Average) => Bound::Unknown,
+        // The minimum of rates is too low if the rates are.
         _ if series.has_direction() => series,
         Aggregation::Reduce(Reduction::Sum | Reduction::Max) | Aggregation::First(_, Order::Descending) => {
             series.and(Bound::Lower)
@@ -219,6 +221,7 @@ mod tests {
             "sum(rate(a[5m])) / sum(rate(b[5m])) > 0.1",
             "histogram_quantile(0.95, sum by (le) (rate(a[5m]))) > 0.5",
             "avg(a) < 1",
+            "1 - avg by (instance) (rate(idle[5m])) > 0.9",
         ] {
             assert!(!is_doubtful(text), "{text}");
         }
@@ -230,7 +233,7 @@ mod tests {
             "sum(up) * -1 > -3",
             "rate(a[5m]) == 0",
             "count(up) != 3",
-            "avg(rate(a[5m])) < 1",
+            "min(rate(a[5m])) < 1",
             "max(time() - last_success) > 60",
             "time() - last_success > 60",
             "(up or vector(0)) == 0",

@@ -15,7 +15,7 @@ use super::reach::Reach;
 use crate::rule::Rule;
 use crate::rule::instances::{Evaluation, INSTANCES_MAX, Labels};
 use crate::state::{Discovery, Finding, LATENESS_MAX, LateBreach, LateRows};
-use metlog_engine::{AsOf, Error};
+use metlog_engine::{AsOf, Error, ErrorKind};
 use metlog_model::table::Table;
 use metlog_model::time::{DAY, SECOND};
 use metlog_model::trace_summary;
@@ -26,9 +26,9 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::Duration;
-use tokio::time::Instant;
 
-/// The most time that one evaluation spends on late rows. The next evaluation goes on.
+/// For how long after the start of a round its rules read late rows. After that each reads one window, and the next
+/// round goes on, so that a backlog does not delay the alerts of the present.
 const TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Captures the name of a table that SQL reads.
@@ -79,14 +79,19 @@ impl Examination<'_> {
         self.queue_windows(late, examined_until, present);
         late.forget_before(now - LATENESS_MAX, self.window(), now);
 
-        let deadline = Instant::now() + TIME_MAX;
         let mut news = News::new();
         let mut skipped = 0;
-        while Instant::now() < deadline
-            && let Some(end) = late.unread.pop_last()
-        {
-            if self.read_around(end, late, present, &mut news).await.is_err() {
-                skipped += step;
+        while let Some(end) = late.unread.pop_last() {
+            match self.read_around(end, late, present, &mut news).await {
+                Err(error) if matches!(error.kind, ErrorKind::Storage | ErrorKind::Timeout) => {
+                    late.unread.insert(end);
+                    break;
+                }
+                Err(_) => skipped += step,
+                Ok(()) => (),
+            }
+            if self.occasion.began.elapsed() >= TIME_MAX {
+                break;
             }
         }
 
