@@ -41,7 +41,7 @@ case "$1 $* " in
   up\\ *) moved=(--listen-offset {offset});;
   --config\\ *) exec {binary} "$@" --listen-offset {offset};;
   open\\ * | query\\ *\\ --warehouse\\ * | query\\ *\\ --from-files\\ *) moved=();;
-  query\\ * | status\\ * | health\\ *) moved=("${{server[@]}}");;
+  query\\ * | status\\ * | health\\ * | keep\\ *) moved=("${{server[@]}}");;
   send\\ * | replay\\ *) moved=("${{server[@]}}" --to 127.0.0.1:{udp});;
   serve\\ *\\ --http\\ *) moved=();;
   check\\ * | reload\\ reload\\ --config\\ * | compact\\ * | ddl\\ * | token\\ * | verify\\ *) moved=();;
