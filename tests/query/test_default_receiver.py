@@ -8,6 +8,7 @@ import pytest
 import requests
 from http_stub import Stub
 from metlog_process import until
+from reloading import reload
 
 RULE = 'title = "Orders"\nsql = "select 1 as n"\n[alert]\nthreshold = 0\n'
 RULE_FILE = "groups: [{name: a, rules: [{alert: Always, expr: vector(1)}]}]"
@@ -60,6 +61,18 @@ def test_only_receiver_gets_every_alert(start_metlog, reports, hook):
     assert choices(metlog, "/alerts/new")[0] == ["on-call"]
     (reports / "broken.toml").write_text("[alert]")
     until("an invalid rule is sent too", lambda: "broken" in told(hook), 60)
+
+
+def test_second_receiver_resolves_no_alert_of_the_first(start_metlog, reports, hook):
+    (reports / "orders.toml").write_text(RULE)
+    metlog = start_metlog(extra=settings(reports, hook, "chat"))
+    until("it is sent", lambda: "orders" in told(hook), 60)
+
+    reload(metlog, new=f'[[alert.receivers]]\nname = "pager"\ntype = "webhook"\nurl = "http://{hook.address}/pager"\n')
+    (reports / "later.toml").write_text(f'{RULE}receiver = "chat"')
+
+    until("a later rule is sent", lambda: "later" in told(hook), 60)
+    assert {alert["status"] for sent in hook.requests for alert in json.loads(sent.body)["alerts"]} == {"firing"}
 
 
 def test_among_several_receivers_a_rule_must_name_one(start_metlog, reports, hook):
