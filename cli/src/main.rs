@@ -71,6 +71,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Query(options) => commands::query::run(&options),
         Command::Send(options) => commands::send::run(&options),
         Command::Replay(options) => commands::replay::run(&options),
+        Command::Keep(options) => commands::keep::run(&options),
         Command::Tail(options) => commands::tail::run(&options),
         Command::Top(options) => commands::top::run(&options),
         Command::Incidents(options) => commands::incidents::run(&options),

@@ -5,6 +5,7 @@
 
 mod alerts;
 mod incidents;
+mod keep;
 mod live;
 mod openapi;
 mod prometheus_rules;

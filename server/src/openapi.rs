@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 const PARTS: &[Description] = &[
     crate::alerts::OPENAPI,
     crate::incidents::OPENAPI,
+    crate::keep::OPENAPI,
     crate::servers::OPENAPI,
     metlog_http::ready::OPENAPI,
     metlog_http::iceberg::OPENAPI,

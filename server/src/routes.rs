@@ -57,6 +57,7 @@ pub(crate) fn router(
             .merge(metlog_traces::router(Arc::clone(pool)))
             .merge(metlog_graphite::router(Arc::clone(pool), graphite, omitted_tags, erasure_epoch))
             .merge(crate::incidents::routes(Arc::clone(pool), site.alerts.clone()))
+            .merge(crate::keep::routes(site.alerts.clone()))
             .merge(prometheus_routes(pool))
             .merge(crate::prometheus_rules::routes(site.alerts.clone()));
         api = api.merge(gate.guard(queries)).merge(crate::servers::routes(Arc::clone(pool)));

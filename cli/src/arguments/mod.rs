@@ -1,6 +1,7 @@
 //! Defines the command line of `metlog`. The doc comments of the commands and options are the help text.
 mod deploy;
 mod error;
+mod keep;
 mod lines;
 mod open;
 mod promql;
@@ -13,6 +14,7 @@ mod tests;
 mod warehouse;
 
 pub(crate) use deploy::NodeLabelOptions;
+pub(crate) use keep::KeepOptions;
 pub(crate) use lines::TemplateOptions;
 pub(crate) use metlog_daemon::arguments::*;
 pub(crate) use open::{FromFilesOptions, ImportOptions, OpenOptions};
@@ -82,6 +84,9 @@ pub(crate) enum Command {
     /// Send the lines of files: Metlog JSON unchanged, any other line as the payload of a message.
     #[command(after_help = ship::REPLAY_HELP)]
     Replay(ReplayOptions),
+    /// Run finished periods of a scheduled report now: fill in or correct its kept table, or send a result.
+    #[command(after_help = keep::KEEP_HELP)]
+    Keep(KeepOptions),
     /// Show messages as they arrive.
     #[command(after_help = tail_help())]
     Tail(TailOptions),

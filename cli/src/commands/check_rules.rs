@@ -8,6 +8,7 @@ use metlog_engine::{Engine, ErrorKind};
 use metlog_model::time::HOUR;
 use metlog_read::escape;
 use metlog_reports::calendar::Calendar;
+use metlog_reports::catalog::ReportCatalog;
 use metlog_reports::incidents;
 use metlog_reports::range::Range;
 use metlog_reports::report::{CsvFile, Problem, Report, ReportFile, files_in, is_other_yaml, is_rule_file, name_of};
@@ -65,7 +66,16 @@ pub(crate) fn run(config: &Config) -> Result<String, Failure> {
             refuse(&file.path.file_name().unwrap_or_default().to_string_lossy(), check_csv(&file));
         }
 
+        let reports = ReportCatalog::from_folder(Some(folder)).reports;
+        for report in &reports {
+            refuse(&report.name, super::check_schedule::problem(config, report, &reports).map_or(Ok(()), Err));
+        }
+
         summary = format!("  alert rules      {}\n", rules.valid.len());
+        let schedules = reports.iter().filter(|report| report.schedule.is_some()).count();
+        if schedules > 0 {
+            summary.push_str(&format!("  schedules        {schedules}\n"));
+        }
         if !recordings.is_empty() {
             summary.push_str(&format!("  recording rules  {}\n", recordings.len()));
         }

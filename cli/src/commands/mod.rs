@@ -2,10 +2,12 @@
 //! `up`, and `compact`, `delete` and `verify` are in `warehouse`. Most of the commands that `metlog-agent` also has are
 //! in the crate `metlog-daemon`.
 pub(crate) mod check_rules;
+mod check_schedule;
 pub(crate) mod completions;
 pub(crate) mod ddl;
 pub(crate) mod decode;
 pub(crate) mod incidents;
+pub(crate) mod keep;
 pub(crate) mod mesh;
 pub(crate) mod open;
 pub(crate) mod password;

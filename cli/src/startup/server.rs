@@ -156,7 +156,7 @@ pub(crate) fn serve(
         _ => "alerts.json".to_owned(),
     });
     let identity = identity(config, &state);
-    let log = NotificationLog::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), identity);
+    let log = NotificationLog::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), identity.clone());
     let library = Library::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), warehouse.folder.clone());
     let access = Arc::clone(server.ports().access());
     let library = library.with_owners(access);
@@ -168,6 +168,9 @@ pub(crate) fn serve(
         pool.clone().zip(store).and_then(|(pool, store)| start_alerts(config, pool, saved, store, state, reloader));
     if let Some(alerts) = alerts.as_ref().filter(|_| config.fleet.is_some()) {
         alerts.share(log);
+    }
+    if let Some((alerts, pool)) = alerts.as_ref().zip(pool.clone()) {
+        alerts.run_schedules(pool, warehouse.clone(), identity);
     }
     let live = listener.map(|listener| metlog_server::live_state(listener, &config.listener));
     if let Some(alerts) = &alerts {

@@ -79,6 +79,7 @@ const OWN: &[Line] = &[
     ("POST /api/reload", Refused, "/api/reload "),
     ("GET /api/incidents", Nothing, "/api/incidents"),
     ("GET /api/alerts", Nothing, "/api/alerts"),
+    ("POST /api/reports/{name}/keep", Nothing, "/api/reports/x/keep {}"),
     // The response of `/api/tail` never ends, so another path stands in here. `tail_shows_the_rows_of_ones_loggers`
     // tests the tail.
     ("GET /api/tail", Nothing, "/api/filter"),

@@ -16,6 +16,7 @@
 //! - `evaluation` runs the rules according to the `schedule`, and `listing` shows them in Prometheus's API.
 //! - `notify` sends each receiver the alerts that are due, unless a `silence` holds them back.
 //! - `recording` stores the results of recording rules, and the metric `ALERTS`.
+//! - `scheduled` runs the reports that have a schedule, and keeps or sends their results.
 //! - `erasure` clears the alerts after rows were erased, and `stored_silences` the silences.
 //!
 //! # Invariants
@@ -54,6 +55,8 @@ pub use rules::{RULES_MAX, Rules, read_folder};
 pub use runner::erasure::{LatestErasure, announce_erasure};
 pub use runner::notify::TestError;
 pub use runner::recording::StoreSamples;
+pub use runner::scheduled::request::{KeepError, KeepRequest, KeepResponse, PeriodRun};
+pub use runner::scheduled::{LastRun, ScheduleStatus};
 pub use runner::shared::NotificationLog;
 pub use runner::silence::{AUTHOR_MAX, REASON_MAX, SavedSilence, Silence, SilenceError};
 pub use runner::stored_silences::StoredSilences;

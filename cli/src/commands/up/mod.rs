@@ -16,6 +16,7 @@ use metlog_reports::saved::Library;
 use metlog_server::Server;
 use metlog_store::Store;
 use std::net::SocketAddr;
+use std::path::Path;
 
 /// Runs `metlog up`: the listener, the compactor, the web UI and SQL in one process.
 ///
@@ -74,7 +75,7 @@ fn serve_until_stopped(
             tracing::warn!("the demo starts without all of its reports: {error}");
         }
         let servers = server::serve(server, config, Role::Listener(listener), pool, warehouse, reloader)?;
-        if needs_history && let Err(error) = add_history(config, listener, &library).await {
+        if needs_history && let Err(error) = add_history(config, listener, &library, demo_folder.as_deref()).await {
             tracing::warn!("the demo starts without all of its history: {error}");
         }
         let senders = if is_demo { Some(Box::new(start_demo(config, listener)?) as _) } else { None };
@@ -84,8 +85,15 @@ fn serve_until_stopped(
     listen::run(config, bind, serve)
 }
 
-async fn add_history(config: &Config, listener: &Listener, library: &Library) -> Result<(), Failure> {
+async fn add_history(
+    config: &Config,
+    listener: &Listener,
+    library: &Library,
+    folder: Option<&Path>,
+) -> Result<(), Failure> {
     demo::history::submit(listener).await?;
+    folder.map_or(Ok(()), demo::folder::add_schedule).map_err(Failure::failed)?;
+
     // The demo also saves example reports, one of them an alert rule. Omit the alert if it would notify real people of
     // a made-up incident. Omit it too if users must log in, since an alert rule then needs a real user as its author.
     let has_alert = config.alert.receivers.is_empty() && !config.requires_authentication();

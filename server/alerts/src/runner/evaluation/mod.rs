@@ -79,6 +79,7 @@ impl Alerts {
         });
 
         found.errors.extend(self.recording_errors());
+        found.errors.extend(self.schedule_errors());
         self.saved_rules.add_incident_rule(&mut found);
         // A file or the built-in rule overrides a saved rule with the same name, and takes over that rule's state.
         for name in found.names() {
@@ -154,11 +155,19 @@ impl Alerts {
                 self.schedule.request(&rule.name);
             }
 
-            let route = self.route(&rule.receivers);
+            let own = state.rules.get(&rule.name);
+            let mut route = self.route(&rule.receivers);
+            // A second receiver ends the first one's time as the default. It must not hear that its alerts are resolved.
+            if let Some(own) = own.filter(|own| !own.alerts.is_empty())
+                && !route.reaches_any(&self.receiver_names())
+                && own.route.reaches_any(&self.receiver_names())
+            {
+                route = own.route.clone();
+            }
+
             // Rules in one round share a single listing of the store. A rule therefore runs up to half an interval
             // early to join other rules with the same interval.
             let interval = if due_intervals.contains(&rule.every) { rule.every / 2 } else { rule.every };
-            let own = state.rules.get(&rule.name);
             let is_due = own.is_none_or(|own| is_due(interval, own, now) || own.route != route);
             if self.schedule.begin(&rule.name, is_due) {
                 let mut rule = rule.clone();
@@ -210,7 +219,7 @@ impl Alerts {
         let memory = self.state.lock().rules.get(&rule.name).map(Memory::from_state).unwrap_or_default();
         let groups = memory.groups.clone();
         // PromQL's `rate(a[5m]) < 1` returns no healthy series, so only the query without it shows which are silent.
-        let unfiltered = rule.with_own_threshold().filter(|it| it.comparison.is_downward() && it.minds_silence());
+        let unfiltered = rule.with_own_threshold().filter(Rule::minds_silence);
         let examination = Examination::new(
             self,
             unfiltered.as_ref().unwrap_or(rule),

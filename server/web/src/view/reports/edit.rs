@@ -7,7 +7,7 @@ use super::draft::{self, Draft, Fields, KEEP_RANGE, not_found, refusal};
 use super::form::Purpose;
 use super::import::{check_receivers, receivers};
 use super::threshold::{self, SUGGEST};
-use super::{alert, choices, dashboard, form, owner, pasted};
+use super::{alert, choices, dashboard, form, owner, pasted, schedule};
 use crate::part::block;
 use crate::part::chart_kinds::controls;
 use crate::part::save::FOR_DASHBOARD;
@@ -113,6 +113,8 @@ pub(super) async fn copy(Path(name): Path<String>, library: Library, mut request
     let catalog = ReportCatalog::with(request.site.reports.as_deref(), &library, &[&name]).await;
     let Some(report) = catalog.find(&name) else { return not_found(&request, Kind::Report, html! {}).into_response() };
     let mut fields = form::fields_of(&report.text).unwrap_or_default();
+    // A copy would send each result a second time.
+    fields.0.retain(|(name, _)| !name.starts_with(schedule::PREFIX));
     fields.set("title", format!("{} (copy)", report.title));
     for (parameter, text) in report.parameters.iter().zip(Input::new(&report.parameters, &request.parameters).texts) {
         fields.set(&format!("parameters.{}.default", parameter.name), text);
@@ -260,6 +262,9 @@ pub(in crate::view) async fn text_to_save(
     let values = Values::from_fields(request, &draft.fields).await;
     let (report, rule) = form::read(&values.in_numbers(&draft.fields)?)?;
     range_of(request, &draft.fields).map_err(|error| vec![error.to_string()])?;
+    if let Some(schedule) = report.schedule.as_ref().filter(|schedule| !schedule.receivers.is_empty()) {
+        check_receivers(request, &schedule.receivers).map_err(|error| vec![format!("schedule.receiver: {error}")])?;
+    }
     let Some(rule) = rule else {
         return if request.path == NEW_ALERT {
             Err(vec!["alert.threshold: is required".to_owned()])

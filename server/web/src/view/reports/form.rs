@@ -5,6 +5,7 @@
 use super::compared::Values;
 use super::dashboard::CHOSEN;
 use super::draft::{Fields, KEEP_RANGE};
+use super::schedule;
 use crate::part::chart_kinds::controls::{self, Place};
 use crate::part::save::described::PREFIX;
 use maud::{Html, html};
@@ -60,6 +61,7 @@ struct File<'f> {
     parameters: Vec<Table>,
     chart: Option<Table>,
     alert: Option<Table>,
+    schedule: Option<Table>,
 }
 
 /// Returns the language of the field `sql`, which holds either SQL or PromQL.
@@ -156,6 +158,7 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String
         parameters: parameter_names(fields).iter().map(String::as_str).map(parameter).collect(),
         chart: Some(chart).filter(|chart| !chart.is_empty()),
         alert: threshold.map(alert).map(|alert| super::annotations::add_to_table(fields, alert)),
+        schedule: schedule::table(fields),
     };
     parse(&toml::to_string(&file).map_err(|error| vec![error.to_string()])?)
 }
@@ -242,6 +245,9 @@ pub(in crate::view) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
             let value = file.get("alert").and_then(|alert| alert.get(key)?.as_str());
             fields.set(&format!("alert.{key}"), value.unwrap_or_default());
         }
+    }
+    if let Some(schedule) = &report.schedule {
+        schedule::add_fields(text, schedule, &mut fields);
     }
     super::annotations::add_fields(text, &mut fields);
     Ok(fields)
@@ -430,7 +436,7 @@ fn chart_settings(fields: &Fields) -> Html {
 /// Appends a hidden input for each setting that has no control in `shown`, so that saving a form loses nothing.
 pub(super) fn with_the_rest(fields: &Fields, shown: &Html) -> Html {
     let is_setting = |name: &str| {
-        ["alert.", "chart."].iter().any(|table| name.starts_with(table))
+        ["alert.", "chart.", schedule::PREFIX].iter().any(|table| name.starts_with(table))
             || ["from", "to", KEEP_RANGE, "sql", "language", IS_EXAMPLE, CHOSEN].contains(&name)
     };
     let mut rest = keys(fields).unwrap_or_default().to_fields(PREFIX);
@@ -477,6 +483,7 @@ pub(super) fn show(given: &Fields, values: &Values, receivers: &[String], purpos
                 (alert_settings(&fields, receivers))
                 @if is_new_alert { (fields.description(false)) } @else { (range) (chart_settings(&fields)) }
             }
+            @if schedule::table(&fields).is_some() { (schedule::form(&fields, receivers)) }
         } @else {
             (range)
             details.folded.chart-settings { summary { "Chart settings" } (chart_settings(&fields)) }
@@ -485,6 +492,7 @@ pub(super) fn show(given: &Fields, values: &Values, receivers: &[String], purpos
                 (condition(&fields, values, receivers))
                 (alert_settings(&fields, receivers))
             } }
+            @if purpose == Purpose::Report { (schedule::form(&fields, receivers)) }
         }
     };
     with_the_rest(given, &shown)

@@ -7,6 +7,7 @@
 //! | `draw`, `number` | show the result as a chart or as big numbers |
 //! | `edit`, `form`, `pasted` | the report form, which also takes a pasted Prometheus rule |
 //! | `draft`, `dashboard`, `owner` | the code that is shared with dashboards |
+//! | `schedule` | shows a report's schedule, and has its fields |
 //! | `alert`, `compared`, `threshold` | show a report's rule and its value, and suggest a threshold |
 pub(super) mod alert;
 mod annotations;
@@ -23,6 +24,7 @@ pub(super) mod import;
 mod number;
 pub(super) mod owner;
 mod pasted;
+mod schedule;
 pub(super) mod threshold;
 
 use crate::cell::Cell;
@@ -179,6 +181,9 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     });
     if alert::is_rule(report) {
         page.when_ready(alert::status(request.clone(), report.name.clone(), report.answers.clone()));
+    }
+    if let Some(schedule) = report.schedule.clone() {
+        page.when_ready(schedule::card(request.clone(), report.name.clone(), schedule));
     }
     page.now(fields::form(&parameters, &request, &typed));
     match typed.fill(report) {

@@ -22,3 +22,11 @@ pub(crate) fn create(folder: &Path) -> io::Result<()> {
     std::fs::create_dir(folder)?;
     FILES.iter().try_for_each(|(name, text)| std::fs::write(folder.join(name), text))
 }
+
+/// Adds a report that is kept. It computes yesterday at once, so the history must be there.
+///
+/// # Errors
+/// If the file cannot be written.
+pub(crate) fn add_schedule(folder: &Path) -> io::Result<()> {
+    metlog_runtime::atomic_file::replace(&folder.join("daily-sales.toml"), include_bytes!("daily-sales.toml"))
+}
