@@ -44,6 +44,9 @@ fn demo_has_history_only_in_an_empty_installation() {
     }
     let regions = demo.ask("select region from reports.revenue_by_region order by 1");
     assert_eq!(regions, json!([{"region": "Americas"}, {"region": "Asia"}, {"region": "Europe"}]));
+    until("a day is kept", || demo.get("/reports/daily-sales").1.contains("Last run: "));
+    let plans = demo.ask("select distinct plan from kept.daily_sales where orders > 0 order by 1");
+    assert_eq!(plans, json!([{"plan": "business"}, {"plan": "free"}, {"plan": "plus"}]));
     // The one incident lies in the last hour.
     let hours = demo.ask(
         "select count(*) filter (where timestamp > now() - interval '1 hour') as last, count(*) as total from messages \
