@@ -22,6 +22,7 @@ mod decoded;
 mod describe;
 pub mod dry_run;
 pub mod edit;
+mod edit_series;
 mod fate;
 mod grammar;
 pub mod jaeger;

@@ -2,14 +2,8 @@
 //!
 //! Only the values that the listener aggregates can lose a tag: they are stored as if their sender had left the tag out.
 //! OTLP and Prometheus send running totals, and two totals under one name would be read as one that keeps being reset.
-use crate::metlog_json::{self, MetlogJson};
-use crate::otlp::Signal;
-use crate::prometheus::messages::NAME;
-use crate::statsd::{self, Statsd, canonical};
-use crate::wire::Wire;
-use crate::{Format, Redacted, oslo_metrics, otlp_metrics, prometheus, remote_write, streams};
+use crate::Redacted;
 use metlog_model::window::MetricKind;
-use metlog_runtime::exposition::underscored;
 
 /// A series as rules see it.
 #[derive(Debug)]
@@ -88,44 +82,17 @@ pub struct Editor<'e> {
 }
 
 impl Editor<'_> {
-    /// Edits a datagram whose journal record has this `code`. `None` if the datagram stays as it is.
-    pub fn edit(self, code: u8, datagram: &[u8]) -> Option<Edited> {
-        const OTLP: u8 = Signal::Metrics.code();
-        match code {
-            Statsd::CODE => statsd::edit_series(datagram, self),
-            Wire::CODE | streams::CODE if MetlogJson::recognises(datagram) => metlog_json::edit_series(datagram, self),
-            oslo_metrics::CODE => oslo_metrics::edit_series(datagram, self),
-            OTLP => otlp_metrics::edit_series(datagram, self),
-            prometheus::CODE => remote_write::edit_series(datagram, self),
-            _ => None,
-        }
-    }
-
-    /// Judges a series of Prometheus by all its labels.
-    pub fn judge_labels(self, labels: &[(&str, &str)]) -> Fate {
-        let name = labels.iter().find(|(label, _)| *label == NAME).map_or("", |(_, name)| *name);
-        if !self.rules.may_select(name) {
-            return Fate::Keep;
-        }
-
-        let constants = Vec::from_iter(self.constants.iter().map(|(key, value)| (underscored(key), value.clone())));
-        let tags = labels.iter().copied().filter(|(label, _)| *label != NAME).collect();
-        self.rules.judge(Series { name, origin: Origin::Prometheus, tags: with_constants(tags, &constants) })
-    }
-
     /// Judges a series whose name and tags are in their stored form.
     pub(crate) fn judge(self, name: &str, origin: Origin, tags: &[(String, String)]) -> Fate {
         let tags = tags.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         self.rules.judge(Series { name, origin, tags: with_constants(tags, self.constants) })
     }
-
-    /// Judges a value whose name and tags are in statsd's syntax. The decoder refuses it later if they are invalid.
-    pub(crate) fn judge_value(self, name: &[u8], kind: MetricKind, tags: &[u8]) -> Fate {
-        canonical(name, tags).map_or(Fate::Keep, |(name, tags)| self.judge(&name, Origin::Values(kind), &tags))
-    }
 }
 
-fn with_constants<'a>(mut tags: Vec<(&'a str, &'a str)>, constants: &'a [(String, String)]) -> Vec<(&'a str, &'a str)> {
+pub(crate) fn with_constants<'a>(
+    mut tags: Vec<(&'a str, &'a str)>,
+    constants: &'a [(String, String)],
+) -> Vec<(&'a str, &'a str)> {
     for (key, value) in constants {
         if tags.iter().all(|(known, _)| known != key) {
             tags.push((key, value));

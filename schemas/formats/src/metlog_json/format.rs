@@ -116,7 +116,7 @@ fn weigh_exactly(datagram: &[u8], scale: &mut Scale<'_>) {
 
 /// The tags of a counter or timer message, in statsd's syntax `key:value,key:value`. `keys` names the
 /// fields that become tags.
-pub(super) fn tags(row: &Row<'_>, keys: &[String]) -> String {
+pub(crate) fn tags(row: &Row<'_>, keys: &[String]) -> String {
     let mut tags = String::new();
     for key in keys {
         let value = match row.field_value(key) {

@@ -33,7 +33,6 @@
 //!
 //! Logstash's events are read too: see `logstash.rs`. Before [`Revision::Sixth`] they had no rules of their own, and a
 //! null gave a field with the text `null`.
-mod edit;
 mod format;
 mod lexer;
 #[cfg(test)]
@@ -46,11 +45,11 @@ mod statistic;
 mod surrogates;
 pub(super) mod timestamp;
 
-pub(crate) use edit::edit_series;
 pub(super) use format::CODE;
-pub(crate) use format::MetlogJson;
 pub use format::Scratch;
+pub(crate) use format::{MetlogJson, tags};
 pub use redact::as_json;
+pub(crate) use redact::own_fields_first;
 pub use statistic::{Statistic, kind_of, statistic};
 pub(super) use surrogates::replace_surrogates;
 pub use surrogates::replaced as without_lone_surrogates;

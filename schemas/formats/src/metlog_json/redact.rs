@@ -66,7 +66,7 @@ fn rewritten(row: &Row<'_>, rules: &dyn Redactor) -> Result<Vec<u8>, &'static st
 /// In `{"name": "a", "fields": {"name": "b"}}`, the metric's name is `b`, but the decoder stores `name = a` and
 /// `name#2 = b`. Rewriting puts both keys into `fields`, where `a` would become the metric's name. So the two values
 /// are swapped.
-pub(super) fn own_fields_first(row: &Row<'_>, message: &mut Message) {
+pub(crate) fn own_fields_first(row: &Row<'_>, message: &mut Message) {
     if kind_of(row).is_none() {
         return;
     }

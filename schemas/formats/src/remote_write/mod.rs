@@ -10,7 +10,7 @@ use super::otlp::each;
 use super::otlp::proto::{Malformed, put_bytes};
 use super::prometheus::messages::{METADATA, Metadata, NAME, SERIES, Series, each_sample, encoded_labels};
 use super::prometheus::{CODE, OUT_OF_RANGE};
-use super::series::{Edited, Editor, Fate};
+use super::series::{self, Edited, Editor, Fate, Origin, with_constants};
 use super::{Decoded, Entry, Format, Redacted, Redactor, SeriesInfo};
 use metlog_model::privacy::TEXT_KEY;
 use metlog_model::table::{sample_metadata, samples};
@@ -185,6 +185,20 @@ fn write_labels<'j>(labels: &[(&str, &str)], json: &'j mut Vec<u8>) -> Result<&'
     }
     json.push(b'}');
     metlog_wire::short::utf8(json).map_err(|_| Malformed)
+}
+
+impl Editor<'_> {
+    /// Judges a series of Prometheus by all its labels.
+    pub fn judge_labels(self, labels: &[(&str, &str)]) -> Fate {
+        let name = labels.iter().find(|(label, _)| *label == NAME).map_or("", |(_, name)| *name);
+        if !self.rules.may_select(name) {
+            return Fate::Keep;
+        }
+
+        let constants = Vec::from_iter(self.constants.iter().map(|(key, value)| (underscored(key), value.clone())));
+        let tags = labels.iter().copied().filter(|(label, _)| *label != NAME).collect();
+        self.rules.judge(series::Series { name, origin: Origin::Prometheus, tags: with_constants(tags, &constants) })
+    }
 }
 
 /// Leaves out the series that rules drop. `None` if there are none.

@@ -5,7 +5,15 @@ use super::series::is_plain;
 use super::{Annotation, Lines, Reason, Sample, canonical, parse};
 use crate::series::{Edited, Editor, Fate, Origin};
 use metlog_model::sent::TimerTypes;
+use metlog_model::window::MetricKind;
 use metlog_wire::short::utf8;
+
+impl Editor<'_> {
+    /// Judges a value whose name and tags are in statsd's syntax. The decoder refuses it later if they are invalid.
+    pub(crate) fn judge_value(self, name: &[u8], kind: MetricKind, tags: &[u8]) -> Fate {
+        canonical(name, tags).map_or(Fate::Keep, |(name, tags)| self.judge(&name, Origin::Values(kind), &tags))
+    }
+}
 
 /// Edits a datagram. `None` if it stays as it is.
 pub(crate) fn edit_series(datagram: &[u8], editor: Editor<'_>) -> Option<Edited> {

@@ -1,14 +1,12 @@
 //! Applies the rules for series to the counters and timers in Metlog JSON. All other messages are copied.
-use super::format::tags;
-use super::redact::{as_json, own_fields_first};
-use super::{Decoder, objects, statistic};
+use crate::metlog_json::{Decoder, as_json, objects, own_fields_first, statistic, tags};
 use crate::series::{Edited, Editor, Fate};
 use crate::statsd::canonical;
 use memchr::memmem::find;
 use metlog_model::rows::{MessageRows, Row};
 
 /// Edits a datagram. `None` if it stays as it is.
-pub(crate) fn edit_series(datagram: &[u8], editor: Editor<'_>) -> Option<Edited> {
+pub(super) fn edit_series(datagram: &[u8], editor: Editor<'_>) -> Option<Edited> {
     if !may_have_statistic(datagram) {
         return None;
     }
