@@ -154,6 +154,7 @@ def test_the_range_is_the_calls_then_the_callers_then_the_reports_own(shop):
     assert exported('select * from reports."by-plan"') == expected(day(2, -13), day(9, -13))
     earlier = "select * from reports.by_plan(from => :from - interval '2 days')"
     assert exported(earlier) == expected(day(0, -13), day(9, -13))
+    assert exported("select * from reports.by_plan(from => '-3d')") == expected(day(6, -13), day(9, -13))
     assert exported("select * from reports.by_plan(to => '2026-03-05', zone => 'UTC')") == expected(day(2, -13), day(5))
 
     shop.report("zone", "select :time_zone as plan, 0 as cents")

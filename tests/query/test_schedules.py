@@ -250,6 +250,25 @@ def test_saved_report_runs_as_its_owner_and_a_file_for_its_logger(start_metlog, 
     for report, user in [(name, "bob"), (name, "fay"), ("revenue", "ann")]:
         assert request(metlog, f"/api/reports/{report}/keep", user, json={}).status_code == 403, (report, user)
 
+    # Ann could edit her report so that the file's permissions read other loggers for her.
+    write(folder, MONTHLY + 'logger = "shop"', "shared", f"select * from reports.{table}")
+    until("the file is refused", lambda: f"move the saved report `{name}`" in (alert(metlog, "shared") or ""))
+    assert kept(metlog, "shared") is None
+
+
+def test_month_is_not_summed_from_days_that_have_expired(start_metlog, folder):
+    metlog = start_metlog(extra=web(folder))
+    buy(metlog, ("2026-12-05T12:00:00Z", "team", 5), ("2026-12-30T12:00:00Z", "team", 60))
+    write(folder, 'every = "1d"\nzone = "Europe/Berlin"\nkeep = "20d"', "daily")
+    assert keep(metlog, "daily", "--from", "2026-12-30", "--to", "2026-12-31") == (0, "2026-12-30: kept 1 row\n")
+
+    days = "select cents from kept.daily where period >= :from and period < :to"
+    (folder / "days.toml").write_text(f'title = "Days"\nsql = {json.dumps(days)}\n')
+    write(folder, MONTHLY, sql="select sum(cents) as cents from reports.days")
+    code, output = keep(metlog, "revenue", "--from", "2026-12-01")
+    assert code == 1 and "results of kept.daily from this time have expired" in output, output
+    assert kept(metlog) is None
+
 
 def test_check_refuses_a_schedule_that_cannot_work(binary, folder, tmp_path):
     (folder / "everything.toml").write_text('title = "All"\nsql = "select * from messages"\n')

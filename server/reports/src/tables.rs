@@ -265,6 +265,8 @@ fn rows_of(report: &Report, call: &ReportCall, now: Micros) -> Result<ReportRows
 /// Returns the start and the end of a report's range, where there is one: the call's, or else the caller's, or else the
 /// report's own.
 fn ends(report: &Report, call: &ReportCall, calendar: Calendar, now: Micros) -> Result<Ends, Error> {
+    // `-7d` must mean the same days whenever the caller's range is computed again.
+    let now = call.frame.range.map_or(now, |(_, to)| to.min(now));
     let read = |typed: Option<&str>, mistake: fn(String) -> InvalidRange| {
         let moment = |typed: &str| moment_in(calendar, typed, now).ok_or_else(|| invalid(mistake(typed.to_owned())));
         typed.map(moment).transpose()

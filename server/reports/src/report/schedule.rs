@@ -87,6 +87,8 @@ pub struct Sources {
     pub tables: Vec<Table>,
     /// The names of the kept tables.
     pub kept: BTreeSet<String>,
+    /// The name of a saved report that is read, if there is any.
+    pub saved: Option<String>,
     /// True if a query has the period's start or end, or reads a report that is not known.
     may_use_period: bool,
 }
@@ -109,7 +111,12 @@ impl Sources {
                 match found.get(1).map(|schema| schema.as_str().to_lowercase()).as_deref() {
                     Some("kept") => _ = sources.kept.insert(name),
                     Some(_) => match others.iter().find(|other| plain(&other.name) == name) {
-                        Some(other) => waiting.extend(seen.insert(name).then_some(other)),
+                        Some(other) => {
+                            if other.saved.is_some() {
+                                sources.saved = Some(other.name.clone());
+                            }
+                            waiting.extend(seen.insert(name).then_some(other));
+                        }
                         None => sources.may_use_period = true,
                     },
                     // After a comma, a bare name is more often a column.

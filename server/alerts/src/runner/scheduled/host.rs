@@ -66,11 +66,7 @@ impl Server<'_> {
     async fn query(&self, job: &Job, period: Period) -> Result<Batches, Failure> {
         let Server { alerts, scheduler } = *self;
         let mistake = |why: &dyn std::fmt::Display| Failure::new(Remedy::Person, why);
-        if tables::reads_reports(&job.report.query.text) {
-            let folder = Some(alerts.config.rules.as_path()).filter(|folder| !folder.as_os_str().is_empty());
-            let catalog = ReportCatalog::all(folder, &alerts.library().for_reader(&job.permissions)).await;
-            Sources::new(&job.report, &catalog.reports).check_period().map_err(|error| mistake(&error))?;
-        }
+        self.check_sources(job, period).await?;
         if let Some(peers) = scheduler.pool.peers()
             && peers.stored_until().await.is_some_and(|until| until < period.end)
         {
@@ -96,6 +92,38 @@ impl Server<'_> {
             }
         }
         Ok(rows)
+    }
+
+    /// Checks the reports and kept tables that a report reads.
+    async fn check_sources(&self, job: &Job, period: Period) -> Result<(), Failure> {
+        let alerts = self.alerts;
+        let mut others = Vec::new();
+        if tables::reads_reports(&job.report.query.text) {
+            let folder = Some(alerts.config.rules.as_path()).filter(|folder| !folder.as_os_str().is_empty());
+            others = ReportCatalog::all(folder, &alerts.library().for_reader(&job.permissions)).await.reports;
+        }
+        let sources = Sources::new(&job.report, &others);
+        sources.check_period().map_err(|error| Failure::new(Remedy::Person, error))?;
+
+        // Its editor could make it read all loggers, and then look at the result.
+        if let Some(saved) = sources.saved.as_ref().filter(|_| !job.schedule.loggers.is_empty()) {
+            let why =
+                format!("schedule.logger: the result has other readers, so move the saved report `{saved}` to a file");
+            return Err(Failure::new(Remedy::Person, why));
+        }
+
+        for source in alerts.scheduled().into_values().filter_map(|listed| listed.job.ok()) {
+            let table = table_name(&source.report.name);
+            let is_read =
+                source.terms.is_some() && source.report.name != job.report.name && sources.kept.contains(&table);
+            if is_read && !source.keeps(source.period(period.start).end, self.now()) {
+                return Err(Failure::new(
+                    Remedy::Nothing,
+                    format!("results of kept.{table} from this time have expired"),
+                ));
+            }
+        }
+        Ok(())
     }
 
     async fn deliver(&self, name: &str, result: Sending<'_>) -> Result<(), Failure> {

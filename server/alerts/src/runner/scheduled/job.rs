@@ -8,6 +8,7 @@ use metlog_reports::range::Micros;
 use metlog_reports::report::schedule::{self, Schedule, Sources};
 use metlog_reports::report::{Problem, Report};
 use metlog_reports::saved::Origin;
+use metlog_reports::tables::reads_reports;
 use std::collections::BTreeMap;
 
 /// A valid report with a schedule.
@@ -85,20 +86,31 @@ impl Alerts {
             }
         }
 
-        link_sources(&mut all);
+        let is_indirect = |listed: &Listed| listed.job.as_ref().is_ok_and(|job| reads_reports(&job.report.query.text));
+        let between = if all.values().any(is_indirect) { self.reports_over_tables() } else { Vec::new() };
+        link_sources(&mut all, &between);
         all
+    }
+
+    /// Returns the reports through which another may read a kept table.
+    fn reports_over_tables(&self) -> Vec<Report> {
+        let files = self.files.texts_with("").into_iter().filter_map(|(name, text)| Some((name, text?)));
+        let saved = self.saved_rules.items_with("").into_iter().flatten();
+        let texts = files.chain(saved.filter_map(|item| Some((item.name, item.text.ok()?))));
+        let may_lead_on = |text: &str| text.to_lowercase().contains("kept") || reads_reports(text);
+        texts.filter(|(_, text)| may_lead_on(text)).filter_map(|(name, text)| Report::read(&name, &text).ok()).collect()
     }
 }
 
 /// Makes a report that sums up kept tables, such as a month's of a day's, run after the reports that fill them.
-fn link_sources(all: &mut BTreeMap<String, Listed>) {
+fn link_sources(all: &mut BTreeMap<String, Listed>, between: &[Report]) {
     let jobs = all.values().filter_map(|listed| listed.job.as_ref().ok()).filter(|job| job.terms.is_some());
     let tables = BTreeMap::from_iter(
         jobs.map(|job| (table_name(&job.report.name), (job.report.name.clone(), job.schedule.clone()))),
     );
 
     for job in all.values_mut().filter_map(|listed| listed.job.as_mut().ok()) {
-        for (name, source) in Sources::new(&job.report, &[]).kept.iter().filter_map(|table| tables.get(table)) {
+        for (name, source) in Sources::new(&job.report, between).kept.iter().filter_map(|table| tables.get(table)) {
             if *name != job.report.name && source.every <= job.schedule.every {
                 job.awaited.push(name.clone());
                 job.schedule.query_offset = job.schedule.query_offset.max(source.query_offset);
