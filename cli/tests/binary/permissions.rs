@@ -299,8 +299,7 @@ fn files(folder: &str, ends: &str) -> Vec<std::path::PathBuf> {
 }
 
 fn reports() -> Vec<String> {
-    let names =
-        files("server/web", ".toml").into_iter().filter(|path| path.parent().is_some_and(|of| of.ends_with("reports")));
+    let names = files("server/reports/built_in", ".toml").into_iter();
     names.map(|path| path.file_stem().unwrap().to_string_lossy().into_owned()).collect()
 }
 
