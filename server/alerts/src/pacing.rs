@@ -103,9 +103,8 @@ impl Pacing {
         let Some(Quota { period, shared, all }) = rate.quota else { return };
         self.requests.retain(|at| at.elapsed() < period);
         self.requests.push_back(Instant::now());
-        let used_until = |limit: usize| self.requests.len().checked_sub(limit).map(|at| self.requests[at] + period);
-        self.busy_until = used_until(shared);
-        self.full_until = all.and_then(used_until);
+        let used_until = |limit: Option<usize>| Some(self.requests[self.requests.len().checked_sub(limit?)?] + period);
+        [self.busy_until, self.full_until] = [Some(shared), all].map(used_until);
     }
 
     /// Returns true if a due alert may be sent now: the receiver has not rejected it permanently, and the rate limit
