@@ -165,3 +165,12 @@ def test_a_sender_that_died_before_the_first_start_is_silent(start_metlog, pager
     )
     pager.expect("Down a", SILENCE)
     assert "no samples newer than" in pager.summaries[SILENCE]
+
+
+def test_a_sender_whose_last_samples_arrive_after_the_start_is_silent(start_metlog, pager, tmp_path):
+    port, end = free_port(), int(clock.now()) - 1800
+    rules = [{"alert": "Down", "expr": "min_over_time(up[1h]) < 1"}]
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n', extra=pager.settings(tmp_path / "rules", rules))
+    wait_for_rounds(metlog, 1)
+    write(port, series("up", [(at, 0) for at in range(end - 300, end, 15)], job="node", instance="a"))
+    pager.expect("Down a", SILENCE)

@@ -292,13 +292,16 @@ impl Alerts {
         // What metlog records itself says nothing about senders.
         let sent = format!("and samples.labels not like '%{}%'", metlog_promql::RECORDED_LABEL);
 
+        // A server that knows no sender must find those that it would still be waiting for if it had always looked.
+        let started = self.schedule.started.get().copied().unwrap_or(now);
         let mut awaited = self.state.lock().samples_awaited_since;
-        // A server that has never looked must find the senders that it would still be waiting for if it had.
-        for condition in ["and name = 'up'", sent.as_str()] {
-            if awaited.is_none() {
-                let newest = latest_time(&run("max(timestamp)", now - WAIT_MAX, condition).await?)?;
-                awaited = newest.map(|newest| newest - WAIT_BESIDE_OTHERS);
+        if awaited.is_none() || (!watch.looks.is_empty() && watch.known.senders.is_empty()) {
+            let mut newest = latest_time(&run("max(timestamp)", now - WAIT_MAX, "and name = 'up'").await?)?;
+            // Old samples without `up` that a running server finds are more likely an import than a sender's last.
+            if newest.is_none() && now == started {
+                newest = latest_time(&run("max(timestamp)", now - WAIT_MAX, &sent).await?)?;
             }
+            awaited = newest.map(|newest| newest - WAIT_BESIDE_OTHERS).into_iter().chain(awaited).min();
         }
         let since = awaited.unwrap_or(now).clamp(now - WAIT_MAX, now) - HISTORY;
         let columns = |labels: &str, time: &str| {
@@ -316,7 +319,6 @@ impl Alerts {
         }
 
         let mut senders = Sender::from_targets(targets, &metlog_promql::Settings::installed().replica_labels());
-        let started = self.schedule.started.get().copied().unwrap_or(now);
         let newest = senders.iter().map(|it| it.newest).max().unwrap_or(now);
         senders.retain(|it| now - it.newest < WAIT_MAX && newest - it.newest.max(started) < WAIT_BESIDE_OTHERS);
 

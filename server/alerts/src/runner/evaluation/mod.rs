@@ -236,6 +236,10 @@ impl Alerts {
         };
         let span = tracing::info_span!("rule", name = rule.name);
         let (outcome, unit) = self.schedule.in_turn(served, read).instrument(span.clone()).await;
+        // A server that stops cancels its queries, which is no failure of the rule. This task then never resumes.
+        if outcome.is_err() {
+            tokio::task::yield_now().await;
+        }
         span.in_scope(|| self.log_outcome(job, &outcome));
         // An erasure, or an alert from another server, has changed which groups the result must account for.
         if self.state.lock().rules.get(&rule.name).is_some_and(|own| own.groups != groups) {
