@@ -6,6 +6,7 @@ const { shared } = require('./shared.js')
 const { FLAG_SIGNED, MAC_BYTES, MAGIC, MESSAGE_LOGGER } = require('./wire.js')
 
 const SPAN = 0b0100_0000
+/** @type {Record<string, string>} */
 const TYPES = { c: 'counter', g: 'gauge', s: 'set', ms: 'timer', h: 'timer' }
 
 /** A destination for tests: collects datagrams instead of sending them. */
@@ -28,6 +29,10 @@ class Captured {
 
 /** Reads the primitives of wire v1 from a position on. */
 class Reader {
+  /**
+   * @param {Buffer} bytes
+   * @param {number} at
+   */
   constructor(bytes, at) {
     this.bytes = bytes
     this.at = at
@@ -38,6 +43,7 @@ class Reader {
     return this.bytes[this.at - 1]
   }
 
+  /** @returns {number} */
   varint() {
     const byte = this.byte()
     return byte < 0x80 ? byte : (byte & 0x7f) + 0x80 * this.varint()
@@ -52,12 +58,19 @@ class Reader {
     return this.string(this.byte())
   }
 
+  /**
+   * @template T
+   * @param {() => T} read
+   */
   list(read) {
     return Array.from({ length: this.varint() }, read)
   }
 }
 
-/** A datagram's messages, without its spans. A datagram of statsd lines has none. */
+/**
+ * A datagram's messages, without its spans. A datagram of statsd lines has none.
+ * @param {Buffer} datagram
+ */
 function messages(datagram) {
   if (datagram[0] !== MAGIC[0]) return []
   const openedAt = Number(datagram.readBigInt64LE(23))
@@ -88,7 +101,10 @@ function messages(datagram) {
   return found
 }
 
-/** As in the listener, a repeated key becomes `key#2`. */
+/**
+ * As in the listener, a repeated key becomes `key#2`.
+ * @param {string[][]} pairs
+ */
 function fieldsOf(pairs) {
   const fields = new Map()
   for (const [given, value] of pairs) {
@@ -99,15 +115,22 @@ function fieldsOf(pairs) {
   return Object.fromEntries(fields)
 }
 
-/** A datagram's statsd lines. A datagram of messages has none. */
+/**
+ * A datagram's statsd lines. A datagram of messages has none.
+ * @param {Buffer} datagram
+ */
 function statsdLines(datagram) {
   return datagram[0] === MAGIC[0] ? [] : datagram.toString().split('\n')
 }
 
-/** A statsd line as a message. It names no logger, which would be put before the metric's name. */
+/**
+ * A statsd line as a message. It names no logger, which would be put before the metric's name.
+ * @param {string} line
+ */
 function statistic(line) {
   const [head, kind, ...sections] = line.split('|')
   const [name, payload] = head.split(':')
+  /** @type {Record<string, string>} */
   const fields = { name }
   for (const section of sections) {
     if (section.startsWith('@')) fields.rate = section.slice(1)
@@ -117,12 +140,16 @@ function statistic(line) {
   return { timestamp: Date.now() * 1_000, type: TYPES[kind], payload, fields }
 }
 
+/** @param {number} micros */
 function rfc3339(micros) {
   const milliseconds = Math.floor(micros / 1_000)
   return new Date(milliseconds).toISOString().replace('Z', `${String(micros - milliseconds * 1_000).padStart(3, '0')}Z`)
 }
 
-/** Prints a datagram as lines of Metlog JSON: rule `stderr` of all clients. Returns false if stderr refused one. */
+/**
+ * Prints a datagram as lines of Metlog JSON: rule `stderr` of all clients. Returns false if stderr refused one.
+ * @param {Buffer} datagram
+ */
 function show(datagram) {
   try {
     for (const record of [...messages(datagram), ...statsdLines(datagram).map(statistic)]) {
@@ -134,13 +161,16 @@ function show(datagram) {
   }
 }
 
-/** Writes to the descriptor, because `process.stderr` is late in a worker thread, and its errors end the process. */
+/**
+ * Writes to the descriptor, because `process.stderr` is late in a worker thread, and its errors end the process.
+ * @param {Buffer} line
+ */
 function write(line) {
   for (let at = 0; at < line.length; ) {
     try {
       at += fs.writeSync(2, line, at)
     } catch (error) {
-      if (error.code !== 'EAGAIN') throw error
+      if (/** @type {NodeJS.ErrnoException} */ (error).code !== 'EAGAIN') throw error
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1)
     }
   }

@@ -68,12 +68,15 @@ function merged(outer, fields) {
   try {
     return new Map([...outer, ...readFields(fields)])
   } catch (error) {
-    warnOnce(`metlog: ignored the fields of a scope: ${error?.name}`)
+    warnOnce(`metlog: ignored the fields of a scope: ${/** @type {Error | undefined} */ (error)?.name}`)
     return outer
   }
 }
 
-/** The entries of an object or a `Map`. */
+/**
+ * The entries of an object or a `Map`.
+ * @param {object} [fields]
+ */
 function entriesOf(fields) {
   return fields instanceof Map ? [...fields] : Object.entries(fields ?? {})
 }
@@ -109,13 +112,21 @@ function lacking(ofProcess = NONE, own = undefined, pairs = []) {
   return added
 }
 
-/** The length if the key is not there. */
+/**
+ * The length if the key is not there.
+ * @param {string[]} pairs
+ * @param {string} key
+ */
 function indexOfKey(pairs, key) {
   let at = 0
   while (at < pairs.length && pairs[at] !== key) at += 2
   return at
 }
 
+/**
+ * @param {any} own
+ * @param {string} key
+ */
 function has(own, key) {
   const value = own instanceof Map ? own.get(key) : own && Object.hasOwn(own, key) ? own[key] : undefined
   return value !== undefined && value !== null

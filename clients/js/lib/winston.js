@@ -49,19 +49,23 @@ function rememberScopes(logger) {
   remembering.add(logger)
 
   let formatting = NONE
+  /** @type {(info: object, fields: import('./scope.js').Shared) => void} */
   const note = (info, fields) => {
     if (fields === NONE) scopes.delete(info)
     else if (Object(info) === info) scopes.set(info, fields)
   }
   // A child logger inherits these, and calls its parent's `write`.
+  /** @type {(this: unknown, info: object, ...rest: unknown[]) => unknown} */
   logger.write = function (info, ...rest) {
     note(info, scopeFields())
     return write.call(this, info, ...rest)
   }
+  /** @type {(this: unknown, info: object, ...rest: unknown[]) => unknown} */
   logger._transform = function (info, ...rest) {
     formatting = scopes.get(info) ?? NONE
     return transform.call(this, info, ...rest)
   }
+  /** @type {(this: unknown, info: object, ...rest: unknown[]) => unknown} */
   logger.push = function (info, ...rest) {
     note(info, formatting)
     return push.call(this, info, ...rest)
