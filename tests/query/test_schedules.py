@@ -174,6 +174,11 @@ def test_keep_corrects_history_but_not_where_rows_have_expired(start_metlog, fol
     assert code == 1 and output.count(": failed: ") == 2 and "2026-12: kept 1 row" in output, output
     assert kept(metlog) == history | {"2026-12-01": 54_000}
 
+    # December itself is whole, but this query also reads November.
+    write(folder, MONTHLY, "running", SQL.replace(":from", ":from - interval '30 days'"))
+    code, output = keep(metlog, "running")
+    assert code == 1 and "has deleted rows of `messages`" in output, output
+
 
 def test_failure_raises_an_alert_until_the_period_is_made_up(start_metlog, folder):
     with Stub() as ops:

@@ -7,6 +7,7 @@ use crate::filter::{self, Filter};
 use crate::scan::kept::storage_error;
 use crate::scan::predicate::{Op, Predicate, Subject, as_text};
 use crate::scan::snapshot::SERIES_OF;
+use crate::scan::time_range::Times;
 use crate::service;
 use crate::walk::WalkPlan;
 use arrow::array::{ArrayRef, RecordBatch, StringArray};
@@ -32,6 +33,8 @@ pub fn is_expired(error: &Error) -> bool {
 pub(crate) struct Read {
     table: Table,
     predicates: Vec<Predicate>,
+    /// The earliest time that the scan asks for, if it names one.
+    since: Option<i64>,
 }
 
 /// Returns what some optimised plans read.
@@ -48,12 +51,13 @@ pub(crate) fn reads(plans: &[LogicalPlan]) -> Result<Vec<Read>, Error> {
     Ok(reads)
 }
 
-/// Fails if any of these rows may have been deleted that are dated at or after `start`.
+/// Fails if any of these rows may have been deleted that are dated at or after `start`, or after an earlier time to which
+/// a scan looks back.
 pub(crate) async fn check(kept: &Kept, reads: &[Read], start: i64) -> Result<(), Error> {
     let expired = Expired::read(kept).await.map_err(|error| storage_error(&error))?;
     for read in reads {
         let before = read.expired_before(&expired);
-        if before > start {
+        if before > start.min(read.since.unwrap_or(start)).max(0) {
             let message =
                 format!("{MESSAGE} `{}` before {} that the query would read", read.table.name(), rfc3339(before));
             return Err(Error::new(ErrorKind::Request, message));
@@ -71,9 +75,13 @@ impl Read {
         let name = SERIES_OF.iter().find(|(series, _)| *series == name).map_or(name, |(_, table)| table);
         // A summary is of all the spans of its trace, whatever it is filtered by.
         if name == trace_summary::NAME {
-            return Some(Read { table: Table::Spans, predicates: Vec::new() });
+            return Some(Read { table: Table::Spans, predicates: Vec::new(), since: None });
         }
-        Some(Read { table: Table::from_name(name)?, predicates: Predicate::of_filters(&scan.filters) })
+
+        let table = Table::from_name(name)?;
+        let range = Times::from_filters(table.definition().time, &scan.filters).range();
+        let since = range.map(|(first, _)| first).filter(|first| *first > i64::MIN);
+        Some(Read { table, predicates: Predicate::of_filters(&scan.filters), since })
     }
 
     fn expired_before(&self, expired: &Expired) -> i64 {

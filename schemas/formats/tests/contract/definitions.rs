@@ -188,7 +188,7 @@ fn unsupported_type() -> impl Strategy<Value = DataType> {
         DataType::LargeUtf8,
         DataType::Utf8View,
         DataType::Date64,
-        DataType::Decimal128(10, 2),
+        DataType::Decimal256(10, 2),
         DataType::FixedSizeBinary(16),
         DataType::Timestamp(TimeUnit::Nanosecond, Some("UTC".into())),
         DataType::Timestamp(TimeUnit::Microsecond, None),

@@ -195,6 +195,14 @@ impl<'e> Examination<'e> {
 
         self.add_silent_groups(&mut findings, &mut groups, &open_since).await;
 
+        // After a hole, the present cannot tell whether an absence has returned. So a missed window must not end its alert.
+        let (missed, rest) = findings.split_at_mut(present_at);
+        if !rest[0].withstands_gaps && rest[0].lacking.contains(&Labels::new()) {
+            for finding in missed.iter_mut().filter(|finding| finding.certainty == Certainty::Complete) {
+                finding.certainty = Certainty::Breaches;
+            }
+        }
+
         let mut late_rows =
             watches.then(|| late_rows.unwrap_or_else(|| LateRows::new(now, self.occasion.tallies.serial)));
         let mut late = Vec::new();

@@ -257,3 +257,21 @@ async fn a_straggler_repeats_no_alert_and_a_row_of_yesterday_raises_none() {
     assert_eq!(told, ["1 any-error web", "1 errors web", "20 any-error web"]);
     assert!(server.firing.is_empty());
 }
+
+#[tokio::test]
+async fn a_missed_window_resolves_nothing_while_a_hole_hides_the_present() {
+    let rules = Vec::from_iter(rules().await.into_iter().filter(|it| it.rule.name == "quiet"));
+    // The service runs briefly during an outage, and is silent again when the server returns.
+    let rows = [-1, 12].map(|minute| sent(0, START + minute * MINUTE, 0, 20, 0));
+    let outage = START + 10 * MINUTE..START + 25 * MINUTE;
+    let mut server = Server::new(&rules, World { now: START, sent: rows.into(), outages: vec![outage] }).await;
+    for minute in 0..20 {
+        server.step(START + minute * MINUTE).await;
+    }
+    assert_eq!(silent(&server), ["web"]);
+
+    server.restart();
+    for minute in 30..40 {
+        assert_eq!(server.step(START + minute * MINUTE).await, (vec![], vec![]));
+    }
+}
