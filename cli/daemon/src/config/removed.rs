@@ -2,8 +2,11 @@
 use metlog_document::Problem;
 
 /// Each key's path without array indices, and what holds now.
-const REMOVED: [(&str, &str); 2] =
-    [("fleet.send_token", "the token is never sent"), ("rules[].sees_syslog_text", "a rule always sees the whole row")];
+const REMOVED: [(&str, &str); 3] = [
+    ("fleet.send_token", "the token is never sent"),
+    ("privacy.hosts_have_rules", "a gateway never hashes a value that its host has hashed"),
+    ("rules[].sees_syslog_text", "a rule always sees the whole row"),
+];
 
 /// If the problem concerns a removed key, says so instead of calling the key unknown.
 pub(super) fn explain(problem: &mut Problem) {
@@ -23,6 +26,7 @@ mod tests {
         for value in ["true", "false"] {
             for (text, key) in [
                 (format!("[fleet]\nsend_token = {value}\n"), "fleet.send_token"),
+                (format!("[privacy]\nhosts_have_rules = {value}\n"), "privacy.hosts_have_rules"),
                 (format!("{rule}{rule}sees_syslog_text = {value}\n"), "rules[1].sees_syslog_text"),
             ] {
                 let problems = problems(&text);
