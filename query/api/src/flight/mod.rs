@@ -164,6 +164,8 @@ impl Flight {
         let mut query = Query::streamed(sql_of(handle)?, &permissions);
         let is_strict = !is_partial_allowed();
         query.is_strict = is_strict;
+        // Only a header can say what is missing, so the first rows wait for it, as they do over HTTP.
+        query.is_live = is_strict;
         let advise =
             |error| if is_strict { with_advice(error, "send the header `metlog-partial: true`") } else { error };
         let (guard, cancelled) = self.running.begin(handle, &permissions);

@@ -92,7 +92,7 @@ pub struct Query {
     /// True if the result must be complete before its first byte is sent.
     pub(crate) is_whole: bool,
     /// True if the first rows are sent immediately, and progress is reported while the query runs.
-    pub(crate) is_live: bool,
+    pub is_live: bool,
     /// True if only the columns are needed: the query is planned but not run.
     pub is_only_planned: bool,
     /// True if the query comes from a client for the InfluxDB database, and is to be planned as such clients expect.

@@ -56,11 +56,16 @@ type Spelled = (String, usize);
 
 /// Returns the text with every group and range expanded.
 pub(super) fn spell_out(table: Table, typed: &str) -> Result<String, Unreadable> {
+    spell_out_for(&|name| resolved(table, name).is_some(), typed)
+}
+
+/// Like [`spell_out`], for rows whose columns are the names that pass a test.
+pub(super) fn spell_out_for(is_column: &dyn Fn(&str) -> bool, typed: &str) -> Result<String, Unreadable> {
     let mut written = String::new();
     let mut rest = typed;
     while !rest.is_empty() {
         let start = START.captures(rest);
-        let length = match start.map(|start| spell(table, &start, rest)).transpose()?.flatten() {
+        let length = match start.map(|start| spell(is_column, &start, rest)).transpose()?.flatten() {
             Some((terms, length)) => {
                 written.push_str(&terms);
                 length
@@ -78,7 +83,7 @@ pub(super) fn spell_out(table: Table, typed: &str) -> Result<String, Unreadable>
 
 /// Expands the group or range at the start of `text`. Returns `None` for text that only looks like one, such as
 /// `args:[1, 2]` or `failed in (main)`.
-fn spell(table: Table, start: &Captures<'_>, text: &str) -> Result<Option<Spelled>, Unreadable> {
+fn spell(is_column: &dyn Fn(&str) -> bool, start: &Captures<'_>, text: &str) -> Result<Option<Spelled>, Unreadable> {
     let name = &start["name"];
     let operator = start["operator"].trim();
     let at = start.name("rest").map_or(text.len(), |rest| rest.start());
@@ -93,7 +98,7 @@ fn spell(table: Table, start: &Captures<'_>, text: &str) -> Result<Option<Spelle
         return Ok(None);
     }
     let spelled = if is_list {
-        let is_meant = values.starts_with('(') && (operator.ends_with("IN") || resolved(table, name).is_some());
+        let is_meant = values.starts_with('(') && (operator.ends_with("IN") || is_column(name));
         is_meant.then(|| group(name, values).ok_or(Unreadable::Group))
     } else if values.starts_with('(') {
         // `logger=(main)` is already a valid filter, so after `=` only a list with `or` is expanded.

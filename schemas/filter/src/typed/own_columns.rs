@@ -32,7 +32,7 @@ impl Filter {
 /// Writes each comparison as one of a short name. Words are left unchanged.
 fn write_out(typed: &str) -> String {
     let table = Table::Messages;
-    let spelled = (typed.len() <= FILTER_BYTES_MAX).then(|| groups::spell_out(table, typed));
+    let spelled = (typed.len() <= FILTER_BYTES_MAX).then(|| groups::spell_out_for(&|_| true, typed));
     let Some(Ok(spelled)) = spelled else { return typed.to_owned() };
     rewrite(table, &spelled, |term| {
         let (Term::Comparison(comparison) | Term::Spaced(comparison, _)) = term else { return None };

@@ -217,7 +217,7 @@ mod tests {
     fn a_variable_stands_for_a_field_only_if_a_chart_requires_that_value() {
         for (search, expected) in [
             ("type=log plan=${p}", Some("plan:=a")),
-            ("host:${p}", Some("hostname=a")),
+            ("host:${p}", Some("host:=a")),
             ("plan!=${p}", None),
             ("not plan=${p}", None),
             ("payload~${p}", None),

@@ -92,10 +92,10 @@ impl<'c> Controls<'c> {
     }
 
     /// Renders the search box, and the box for the report whose rows are charted instead of the logs. The page of a chart
-    /// of logs has neither.
+    /// of logs has neither, and the short form of a new alert on logs only the first.
     fn filter(&self) -> Html {
         let is_page = self.place == Place::Page;
-        let has_source = self.source == Source::Report || (self.source == Source::Logs && !is_page);
+        let has_source = self.source == Source::Report || (self.source == Source::Logs && self.place == Place::Report);
         html! { @if has_source || !is_page { div.line {
             @if !is_page { (self.input("Filter", "filter", Takes::Search, &format!("all {}", self.source.name()))) }
             @if has_source { (self.input("Source", "of", Takes::Report, "logs, or a report")) }

@@ -340,7 +340,7 @@ mod tests {
         let rules = [rule("b", vec![alert("late", Phase::Firing, 9)]), rule("a", vec![alert("x", Phase::Firing, 5)])];
         let wrong = firing(&rules, Some("503"));
         assert_eq!((wrong[0].what.as_str(), wrong[0].since, wrong.len()), ("2 alerts firing", Some(5), 2));
-        assert!(wrong[1].what.contains("accepting alerts: 503") && wrong[1].read.0 == ALERTS);
+        assert!(wrong[1].what.contains("not delivered: 503") && wrong[1].read.0 == ALERTS);
     }
 
     #[test]
