@@ -1,7 +1,8 @@
 //! Filters rows whose columns are not known in advance, such as a report's. Each name in a search is a column.
 //!
 //! The columns take the place of a message's fields, so `plan:pro` is printed as `field.plan=pro`, and becomes the SQL
-//! `"plan" = 'pro'`. Only `timestamp`, `token` and `fields.KEY` keep their meaning, for rows that have those columns.
+//! `"plan" = 'pro'`. Only `timestamp`, `token`, `tokens` and `fields.KEY` keep their meaning, for rows that have those
+//! columns.
 //!
 //! **Invariant.** Such a filter is only printed, or turned into SQL. It cannot test rows in memory.
 use super::terms::{Term, rewrite};
@@ -37,8 +38,9 @@ fn write_out(typed: &str) -> String {
     rewrite(table, &spelled, |term| {
         let (Term::Comparison(comparison) | Term::Spaced(comparison, _)) = term else { return None };
         let name = comparison.name.as_str();
-        let is_kept =
-            ["timestamp", "token"].contains(&name) || name.starts_with("fields.") || name.starts_with("field.");
+        let is_kept = ["timestamp", "token", "tokens"].contains(&name)
+            || name.starts_with("fields.")
+            || name.starts_with("field.");
         if is_kept { Some(comparison.of(name)) } else { in_fields(table, comparison) }
     })
 }
