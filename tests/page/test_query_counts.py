@@ -18,6 +18,10 @@ from web_pages import card, links, text
 HOUR, DAY = 3600, 86400
 EXTRACT = 'extract="took <took:number> ms"'
 
+# The chart of an alert's past stops at a time limit. The queries that were running then are counted twice.
+CUT_SHORT = re.compile(r"Only the last (?P<done>\d+) of (?P<wanted>\d+) evaluations")
+UNFINISHED_MAX = 2
+
 
 @pytest.fixture
 def metlog(start):
@@ -38,19 +42,21 @@ def iso(seconds):
 
 
 def load(metlog, path):
-    """A page, and the number of its queries."""
+    """A page, and the number of its queries, with those that a slow machine had no time for."""
 
     def total():
         return int(re.search(r"^metlog_queries_total (\d+)", metlog.get("/metrics").decode(), re.M)[1])
 
     before = total()
     page = requests.get(f"http://127.0.0.1:{metlog.http}{path}", timeout=300).text
-    return page, total() - before
+    cut = CUT_SHORT.search(page)
+    return page, total() - before + (int(cut["wanted"]) - int(cut["done"]) if cut else 0)
 
 
 def runs_at_most(metlog, path, most):
     """A first load fills caches, and the server's own search for incidents may run beside any load."""
-    return any(load(metlog, path)[1] <= most for _ in range(3))
+    loads = (load(metlog, path) for _ in range(3))
+    return any(count - (UNFINISHED_MAX if CUT_SHORT.search(page) else 0) <= most for page, count in loads)
 
 
 def test_no_page_runs_more_queries_for_a_longer_range(metlog):
