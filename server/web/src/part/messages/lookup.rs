@@ -84,7 +84,7 @@ pub(crate) fn around(message: &Message, columns: &[&str], stretches: &[Stretch])
     parts.join(" union all ")
 }
 
-/// Reads the messages in a range that carry a trace's ID, most severe first.
+/// Reads the messages in a range that have a trace's ID in a field or anywhere in their text, most severe first.
 pub(crate) async fn of_trace(
     request: &RequestContext,
     trace: &Trace,
@@ -94,9 +94,11 @@ pub(crate) async fn of_trace(
     let ids = format!("('{}', '{}')", trace.id, trace.id.short());
     let selected = listed_columns();
     let sql = format!(
-        "select {selected} from messages where {} and ({}) order by severity, timestamp, received_at limit {limit}",
+        "select {selected} from messages where {} and ({} or payload ilike '%{}%') \
+         order by severity, timestamp, received_at limit {limit}",
         range.condition("timestamp"),
-        TRACE_KEYS.map(|key| format!("fields['{key}'] in {ids}")).join(" or ")
+        TRACE_KEYS.map(|key| format!("fields['{key}'] in {ids}")).join(" or "),
+        trace.id.short()
     );
     message::from_rows(&request.query(&sql).await?.batches)
 }

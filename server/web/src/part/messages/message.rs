@@ -1,4 +1,5 @@
 //! Reads messages from a query result, and renders their columns.
+use super::in_text;
 use super::prefix::without_prefix;
 use crate::cell::{Cell, or_dash};
 use crate::part::search::reach;
@@ -120,16 +121,25 @@ impl Message {
         digits[..ID_DIGITS].to_owned()
     }
 
-    /// Returns the ID of the message's trace, if a field has a valid one.
+    /// Returns the ID in the first of `keys` that is a field, or else the one that `find` finds in the text.
+    fn id_of(&self, keys: &[&'static str], find: fn(&str) -> Option<&str>) -> Option<&str> {
+        match (self.first_of(keys), self.column("payload")) {
+            (Some((_, id)), _) => Some(id),
+            (None, Some(Cell::Text(payload))) => find(payload),
+            (None, _) => None,
+        }
+    }
+
+    /// Returns the ID of the message's trace, if a field or the text has a valid one.
     pub(crate) fn trace(&self) -> Option<&str> {
-        let (_, id) = self.first_of(&TRACE_KEYS)?;
+        let id = self.id_of(&TRACE_KEYS, in_text::trace_id)?;
         // The ID becomes part of a URL, so accept only a valid one.
         (matches!(id.len(), 16 | 32) && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(id)
     }
 
-    /// Returns the ID of the span in which the message was sent, if a field has one.
+    /// Returns the ID of the span in which the message was sent, if a field or the text has one.
     pub(crate) fn span(&self) -> Option<SpanId> {
-        SpanId::parse(self.first_of(&SPAN_KEYS)?.1)
+        SpanId::parse(self.id_of(&SPAN_KEYS, in_text::span_id)?)
     }
 
     fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {

@@ -1,5 +1,6 @@
 //! The list of messages, the same in Logs, live, around one message and on a dashboard. The URL chooses its columns and
 //! its order.
+mod in_text;
 pub(crate) mod lookup;
 pub(crate) mod message;
 mod prefix;

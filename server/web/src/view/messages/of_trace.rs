@@ -6,7 +6,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text;
 use maud::{Html, html};
-use metlog_engine::trace::{SpanId, Trace};
+use metlog_engine::trace::{SpanId, Trace, TraceId};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, Operator, term};
 use metlog_reports::range::Range;
@@ -37,8 +37,13 @@ pub(in crate::view) struct Logs {
     /// The filter terms that select the trace's messages. There can be several, because senders put the ID in different
     /// fields.
     of_trace: BTreeSet<String>,
-    /// The fields in which these messages have their span IDs.
-    span_keys: BTreeSet<&'static str>,
+    /// Where these messages have their span IDs, as columns of a filter.
+    span_places: BTreeSet<String>,
+}
+
+/// Returns the column of a filter in which a message has an ID: the first of `keys` that is a field, or else the text.
+fn place(message: &Message, keys: &[&'static str]) -> String {
+    message.first_of(keys).map_or_else(|| "text".to_owned(), |(key, _)| format!("fields.{key}"))
 }
 
 impl Logs {
@@ -50,30 +55,31 @@ impl Logs {
             is_cut: false,
             range: pinned(seconds(trace.start()) - MARGIN, seconds(trace.end()) + MARGIN),
             of_trace: BTreeSet::from([term("fields.trace_id", Operator::Equal, &trace.id.to_string())]),
-            span_keys: BTreeSet::from(["span_id"]),
+            span_places: BTreeSet::from(["fields.span_id".to_owned()]),
         }
     }
 
     pub(in crate::view) async fn read(request: &RequestContext, trace: &Trace) -> Result<Logs, ViewError> {
         let mut logs = Logs::none(trace);
         let mut messages = lookup::of_trace(request, trace, &logs.range, MESSAGES_MAX).await?;
+        logs.is_cut = messages.len() == MESSAGES_MAX;
         messages.sort_by_cached_key(|message| (message.timestamp, message.text("received_at")));
+
         for message in &messages {
-            logs.of_trace.extend(
-                message.first_of(&TRACE_KEYS).map(|(key, id)| term(&format!("fields.{key}"), Operator::Equal, id)),
-            );
-            logs.span_keys.extend(message.first_of(&message::SPAN_KEYS).map(|(key, _)| key));
+            // A text may mention the ID without being of the trace, as a proxy's line about the trace's own page does.
+            let Some(id) = message.trace().filter(|id| TraceId::parse(id) == Some(trace.id)) else { continue };
+            logs.of_trace.insert(term(&place(message, &TRACE_KEYS), Operator::Equal, id));
+            logs.span_places.extend(message.span().map(|_| place(message, &message::SPAN_KEYS)));
             logs.lines.push(line(request, message));
         }
-        Ok(Logs { is_cut: messages.len() == MESSAGES_MAX, ..logs })
+        Ok(logs)
     }
 
     /// Returns the URL of a search in Logs for the messages of the trace, or of one span.
     pub(in crate::view) fn link(&self, request: &RequestContext, span: Option<SpanId>) -> String {
         let mut filter = Vec::from_iter(self.of_trace.iter().cloned()).join(" or ");
         if let Some(span) = span {
-            let terms =
-                self.span_keys.iter().map(|key| term(&format!("fields.{key}"), Operator::Equal, &span.to_string()));
+            let terms = self.span_places.iter().map(|place| term(place, Operator::Equal, &span.to_string()));
             filter = format!("({filter}) and ({})", Vec::from_iter(terms).join(" or "));
         }
         // Parsing and printing the filter removes unneeded brackets.
