@@ -7,6 +7,7 @@ import "./menus.js";
 import { openRowsOnClick } from "./messages.js";
 import { redrawOnChange } from "./redraw.js";
 import { refreshEvery } from "./refresh.js";
+import { focusResultsOfSearch } from "./results.js";
 import "./search.js";
 import { localise, offerAges, rememberZone } from "./time.js";
 
@@ -99,6 +100,7 @@ document.addEventListener("keydown", (event) => {
 });
 enliven(document);
 openRowsOnClick(enliven, ended);
+focusResultsOfSearch();
 redrawOnChange(enliven);
 const seconds = Number(document.querySelector('meta[name="refresh-seconds"]')?.content);
 if (seconds > 0) refreshEvery(seconds, enliven);

@@ -49,6 +49,7 @@ assets! {
     "redraw.js",
     "menus.js",
     "search.js",
+    "results.js",
     "chart.js",
     "live.js",
     "messages.js",

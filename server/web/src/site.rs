@@ -29,8 +29,8 @@ pub struct Site {
     pub warehouse_status: Receiver<WarehouseStatus>,
     /// The progress of merging.
     pub merge_status: Receiver<MergeStatus>,
-    /// True for a server that only shows some log files. Its navigation has only Logs, but the other views can still be
-    /// reached by their URLs.
+    /// True for a server that only shows some log files. Its navigation has only Logs and Exceptions, but the other
+    /// views can still be reached by their URLs.
     pub has_only_logs: bool,
 }
 

@@ -8,6 +8,7 @@ struct Link {
 }
 
 const MESH: Link = Link { title: "Mesh", path: "/mesh" };
+const EXCEPTIONS: Link = Link { title: "Exceptions", path: "/exceptions" };
 const LOGS: Link = Link { title: "Logs", path: "/messages" };
 const DASHBOARDS: Link = Link { title: "Dashboards", path: "/dashboards" };
 // `/metrics` is reserved for Prometheus, so no view uses it.
@@ -15,7 +16,7 @@ const ENTRIES: [Link; 10] = [
     Link { title: "Overview", path: "/" },
     Link { title: "Incidents", path: metlog_incidents::PAGE },
     Link { title: "Services", path: "/services" },
-    Link { title: "Exceptions", path: "/exceptions" },
+    EXCEPTIONS,
     LOGS,
     Link { title: "Metrics", path: "/series" },
     Link { title: "Traces", path: "/traces" },
@@ -45,7 +46,7 @@ fn entry_of(path: &str) -> &str {
 pub(super) fn entries(request: &RequestContext, overview: &str) -> Html {
     let here = entry_of(&request.path);
     let has_mesh = is_under(here, MESH.path) || (request.site.watch.has_mesh() && !request.rights.is_restricted());
-    let offered: &[Link] = if request.site.has_only_logs { &[LOGS] } else { &ENTRIES };
+    let offered: &[Link] = if request.site.has_only_logs { &[LOGS, EXCEPTIONS] } else { &ENTRIES };
     html! { nav aria-label="Views" { @for &Link { title, path } in offered {
         @let path = if path == "/" { overview } else { path };
         @if has_mesh || path != MESH.path {
