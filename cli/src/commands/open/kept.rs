@@ -38,7 +38,7 @@ const ROW_DIRECTORIES: [&str; 3] = ["journal", "set_aside", "warehouse"];
 const SAVED: &str = "saved";
 /// Increase this whenever the same files and options start to give different rows, or a different
 /// [`Recipe::fingerprint`]. The package version is not enough, since different builds may share a version.
-const READING_REVISION: u32 = 4;
+const READING_REVISION: u32 = 5;
 const PRIVATE: u32 = 0o700;
 /// The sticky bit, which marks a directory that several users share, such as `/tmp`.
 const STICKY: u32 = 0o1000;

@@ -126,8 +126,14 @@ fn add_duration(milliseconds: Option<f64>, fields: &mut Fields) {
 /// The method, path and protocol of `GET / HTTP/1.1`, as fields.
 fn parts_of(request: &str) -> Option<[(&'static str, &str); 3]> {
     let (start, protocol) = split_last_word(request).filter(|(_, protocol)| protocol.starts_with("HTTP/"))?;
-    let (method, path) = split_at(start, b' ')?;
-    Some([("method", method), ("path", path), ("protocol", protocol)])
+    let (method, target) = split_at(start, b' ')?;
+    Some([("method", method), ("path", without_query(target)), ("protocol", protocol)])
+}
+
+/// A request's target up to its `?`, so that all requests for a page have one `path`. The payload keeps the query.
+#[inline]
+fn without_query(target: &str) -> &str {
+    split_at(target, b'?').map_or(target, |(path, _)| path)
 }
 
 /// The text before and the text after the first `byte`, which must be ASCII. Quicker than `split_once` for short words.

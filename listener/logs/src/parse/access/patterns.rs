@@ -1,7 +1,7 @@
 //! Regular expressions for text logs of requests, whose groups become fields.
 //!
 //! To support another log, add a row to [`PATTERNS`] and a sample to `fixtures/patterns.txt`.
-use super::{Unit, add_duration, milliseconds, parts_of};
+use super::{Unit, add_duration, milliseconds, parts_of, without_query};
 use crate::record::Fields;
 use regex::{CaptureLocations, Regex, RegexSet};
 use std::sync::{LazyLock, OnceLock};
@@ -161,6 +161,7 @@ pub(crate) fn read<'t>(text: &'t str, groups: &mut Groups, fields: &mut Fields) 
         match (name, group_text(text, groups, at)) {
             ("time" | "utc" | "epoch" | "duration", _) | (_, None) => (),
             ("request", Some(request)) => add_request(request, fields),
+            ("path", Some(target)) => fields.push(name, without_query(target)),
             (name, Some(value)) => fields.push(name, value),
         }
     }

@@ -78,7 +78,8 @@ shop:443 ::1 - - [04/Mar/2025:05:06:07 +0000] "-" 408 -"#;
     for format in [Format::Auto, Format::Combined] {
         let (records, _) = read_as(format, text);
         assert_eq!((payloads(&records), records[0].timestamp), (vec!["GET /a?b=1 HTTP/1.1", "-"], TIME));
-        let first = r#"client=10.0.0.1 user=jo method=GET path=/a?b=1 protocol=HTTP/1.1 status=200 bytes=12 user_agent=Bot "1""#;
+        let first =
+            r#"client=10.0.0.1 user=jo method=GET path=/a protocol=HTTP/1.1 status=200 bytes=12 user_agent=Bot "1""#;
         assert_eq!(
             [fields_text(&records[0]), fields_text(&records[1])],
             [first, "vhost=shop:443 client=::1 status=408"]
