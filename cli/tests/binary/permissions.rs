@@ -222,6 +222,8 @@ pub(crate) const VIEWS: &[Line] = &[
     ("GET /alerts", Nothing, "/alerts"),
     ("GET /messages/extract", Nothing, "/messages/extract?name=x&before=took+&part=1"),
     ("GET /live", Nothing, "/live"),
+    ("GET /live/stored", Rows, "/live/stored?since=0"),
+    ("GET /live/older", Nothing, "/live/older?since=0&received=4000000000000000&at=0"),
     // These two render only what the request itself contains.
     ("POST /live", Nothing, "/live "),
     ("POST /messages/row/fields", Nothing, "/messages/row/fields "),

@@ -5,7 +5,7 @@ use crate::running::Running;
 
 /// Returns the GET addresses in `VIEWS`, except for exports and for what only scripts read.
 fn pages() -> impl Iterator<Item = String> {
-    let others = ["/export", "/explore/result", "/explore/schema", "/messages/extract"];
+    let others = ["/export", "/explore/result", "/explore/schema", "/messages/extract", "/live/"];
     let addresses = VIEWS
         .iter()
         .filter(|(of, ..)| of.starts_with("GET "))

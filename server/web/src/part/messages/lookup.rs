@@ -5,12 +5,13 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_engine::trace::Trace;
 use metlog_reports::range::{Micros, Range, timestamp};
+use std::cmp::Reverse;
 
 /// The select list for one message.
 const WHOLE: &str =
     "timestamp, received_at, type, logger, severity, hostname, pid, tokens, payload, fields, env_version";
 
-/// A permalink names a message by its timestamp and ID. At most this many messages with that timestamp are searched.
+/// The most messages that one query reads of those that their times do not tell apart.
 const SAME_TIME_MAX: usize = 1_000;
 
 /// Returns the select list for messages, with the given SQL for the payload and the fields.
@@ -19,7 +20,7 @@ pub(crate) fn columns(payload: &str, fields: &str) -> String {
 }
 
 /// Returns the select list with shortened texts, so that a hundred long messages do not take a hundred megabytes.
-fn listed_columns() -> String {
+pub(crate) fn listed_columns() -> String {
     let most = LISTED_CHARACTERS_MAX;
     let payload = format!("case when octet_length(payload) > {most} then left(payload, {most}) else payload end");
     columns(&payload, &format!("left_values(fields, {most})"))
@@ -43,45 +44,73 @@ pub(crate) async fn newest_payload(request: &RequestContext, condition: &str) ->
     Ok(page(request, condition, "timestamp desc", 1, 0).await?.pop().map(|message| message.text("payload")))
 }
 
-/// Finds the message that a permalink names by time and ID.
+/// Finds the message that a permalink names by its time and ID. Its time of receipt, if given, shortens the search.
 pub(crate) async fn find(request: &RequestContext) -> Result<Message, ViewError> {
-    let at: i64 = request
-        .get("at")
-        .and_then(|at| at.parse().ok())
-        .ok_or_else(|| ViewError::new("`at` must be a message timestamp in µs"))?;
-    let sql = format!("select {WHOLE} from messages where timestamp = {} limit {SAME_TIME_MAX}", timestamp(at));
-    let messages = message::from_rows(&request.query(&sql).await?.batches)?;
+    let time = |name: &str| request.get(name)?.parse().ok().map(timestamp);
+    let at = time("at").ok_or_else(|| ViewError::new("`at` must be a message timestamp in µs"))?;
+    let and_received = time("received").map(|received| format!(" and received_at = {received}")).unwrap_or_default();
     let id = request.get("id").unwrap_or_default();
-    let gone = || {
-        ViewError::new(
-            "message not found: it may have been deleted from the warehouse, or belong to a logger you cannot access",
-        )
-    };
-    messages.into_iter().find(|message| message.id() == id).ok_or_else(gone)
+
+    let mut skip = 0;
+    loop {
+        let sql = format!(
+            "select {WHOLE} from messages where timestamp = {at}{and_received} \
+             order by received_at, payload limit {SAME_TIME_MAX} offset {skip}"
+        );
+        let rows = request.query(&sql).await?;
+        if let Some(message) = message::from_rows(&rows.batches)?.into_iter().find(|message| message.id() == id) {
+            return Ok(message);
+        }
+        if rows.len() < SAME_TIME_MAX {
+            return Err(ViewError::new(
+                "message not found: it may have been deleted from the warehouse, or belong to a logger you cannot access",
+            ));
+        }
+        skip += SAME_TIME_MAX;
+    }
 }
 
-/// A span of time from which at most `limit` of the oldest or the newest messages are read.
-pub(crate) struct Stretch {
-    pub(crate) times: std::ops::Range<Micros>,
-    pub(crate) is_newest_first: bool,
+/// How far to look on one side of a message: for at most `limit` messages, within `reach` µs.
+pub(crate) struct Extent {
     pub(crate) limit: usize,
+    pub(crate) reach: Micros,
 }
 
-/// Returns the SQL for the messages in `stretches` that have the same values as `message` in `columns`.
-pub(crate) fn around(message: &Message, columns: &[&str], stretches: &[Stretch]) -> String {
+/// Reads `message` and its neighbours that have the same values in `columns`, in the order of the list: the newest first.
+/// Many logs record only whole seconds, so the time of receipt decides among those with the message's timestamp.
+pub(crate) async fn around(
+    request: &RequestContext,
+    message: &Message,
+    columns: &[&str],
+    [before, after]: [Extent; 2],
+) -> Result<Vec<Message>, ViewError> {
+    let [at, received] = [message.timestamp, message.received_at()].map(timestamp);
+    let first = timestamp(message.timestamp.saturating_sub(before.reach));
+    let last = timestamp(message.timestamp.saturating_add(after.reach));
+    let older =
+        format!("timestamp >= {first} and timestamp <= {at} and (timestamp < {at} or received_at < {received})");
+    let newer = format!("timestamp >= {at} and timestamp < {last} and (timestamp > {at} or received_at > {received})");
+    let tied = format!("timestamp = {at} and received_at = {received}");
+
     let same = String::from_iter(columns.iter().map(|column| format!(" and {column} = {}", message.literal(column))));
     let selected = listed_columns();
-    let mut parts = Vec::new();
-    for Stretch { times, is_newest_first, limit } in stretches {
-        let order = if *is_newest_first { "desc" } else { "asc" };
-        parts.push(format!(
-            "select * from (select {selected} from messages where timestamp >= {} and timestamp < {}{same} \
-             order by timestamp {order}, received_at {order} limit {limit})",
-            timestamp(times.start),
-            timestamp(times.end)
-        ));
+    let part = |condition: &str, order: &str, limit: usize| {
+        format!(
+            "select * from (select {selected} from messages where {condition}{same} order by {order} limit {limit})"
+        )
+    };
+    let parts = [
+        part(&older, "timestamp desc, received_at desc, payload", before.limit),
+        part(&tied, "payload", SAME_TIME_MAX),
+        part(&newer, "timestamp, received_at, payload desc", after.limit),
+    ];
+    let mut messages = message::from_rows(&request.query(&parts.join(" union all ")).await?.batches)?;
+
+    if !messages.iter().any(|other| other.is(message)) {
+        messages.push(message.clone());
     }
-    parts.join(" union all ")
+    messages.sort_by_cached_key(|other| (Reverse((other.timestamp, other.received_at())), other.text("payload")));
+    Ok(messages)
 }
 
 /// Reads the messages in a range that have a trace's ID in a field or anywhere in their text, most severe first.

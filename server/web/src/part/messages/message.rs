@@ -93,6 +93,10 @@ impl Message {
         self.column(name).map(Cell::text).unwrap_or_default()
     }
 
+    pub(crate) fn received_at(&self) -> i64 {
+        self.column("received_at").and_then(Cell::time).unwrap_or_default()
+    }
+
     pub(crate) fn field(&self, key: &str) -> Option<&str> {
         self.fields.iter().find(|(other, _)| other == key).map(|(_, value)| value.as_str())
     }
@@ -105,6 +109,11 @@ impl Message {
     /// Returns the value of a scalar column as an SQL literal.
     pub(crate) fn literal(&self, name: &str) -> String {
         if name == "pid" { self.text(name) } else { metlog_model::sql::string(&self.text(name)) }
+    }
+
+    /// Returns true if both are the same message, even if a list's query has shortened one of them.
+    pub(crate) fn is(&self, other: &Message) -> bool {
+        self.timestamp == other.timestamp && self.received_at() == other.received_at() && self.id() == other.id()
     }
 
     /// Returns an ID that distinguishes the message from others with the same time. Identical messages share an ID.

@@ -137,8 +137,8 @@ fn pages(request: &RequestContext, order: &Order, skip: usize, count: usize, has
 pub(crate) enum Purpose<'p> {
     /// The results of a search, in an order that the headings change.
     Results(&'p Order),
-    /// The messages around the one with this ID.
-    Context(&'p str),
+    /// The messages around this one.
+    Context(&'p Message),
     /// Messages as they arrive, to which further rows are added.
     Live,
 }
@@ -154,14 +154,13 @@ pub(crate) fn table(request: &RequestContext, search: &Search, messages: &[Messa
     }
     let headings = html! { @for column in [TIME].iter().chain(&columns) { (heading(request, column, purpose)) } };
     ScrollTable::new("Logs", "data list").cells(headings).show(html! { @for message in messages {
-        @let id = message.id();
-        @let is_this = matches!(purpose, Purpose::Context(this) if this == id);
+        @let is_this = matches!(purpose, Purpose::Context(this) if this.is(message));
         @let classes = [(is_this, "this"), (message.is_server_error(), "server-error")];
         @let classes = Vec::from_iter(classes.into_iter().filter_map(|(applies, class)| applies.then_some(class)));
         tr class=[(!classes.is_empty()).then(|| classes.join(" "))] {
             td.t {
                 button.open type="button" aria-label="Show details" aria-expanded="false" {}
-                a.row href=(address(request, search, message, &id)) title="Show context" {
+                a.row href=(address(request, search, message)) title="Show context" {
                     (time(message.timestamp - message.timestamp.rem_euclid(1_000)))
                 }
             }
@@ -199,6 +198,7 @@ fn class(column: &str) -> &'static str {
 }
 
 /// Returns the URL of one message. The URL keeps the search, for the link back to the list.
-pub(crate) fn address(request: &RequestContext, search: &Search, message: &Message, id: &str) -> String {
-    search.link(request, ROW, &[("at", &message.timestamp.to_string()), ("id", id)])
+pub(crate) fn address(request: &RequestContext, search: &Search, message: &Message) -> String {
+    let [at, received] = [message.timestamp, message.received_at()].map(|micros| micros.to_string());
+    search.link(request, ROW, &[("at", &at), ("id", &message.id()), ("received", &received)])
 }

@@ -1,7 +1,7 @@
 //! Shows the messages before and after one message, from the same process, the same logger, or anywhere. The URL says
 //! how many messages to show on each side.
-use crate::part::messages::lookup::{self, Stretch};
-use crate::part::messages::message::{self, Message};
+use crate::part::messages::lookup::{self, Extent};
+use crate::part::messages::message::Message;
 use crate::part::messages::{Purpose, table};
 use crate::part::search::Search;
 use crate::query::ViewError;
@@ -76,28 +76,18 @@ pub(super) async fn show(request: &RequestContext, search: &Search, message: &Me
     };
     let before = Side::from_request(request, "before");
     let after = Side::from_request(request, "after");
-    let at = message.timestamp;
-    // Many logs record only whole seconds, so many messages can share this timestamp. These get a separate limit, so
-    // that they do not crowd out the older and the newer messages.
-    let stretches = [
-        Stretch { times: at - before.reach..at, is_newest_first: true, limit: before.count + 1 },
-        Stretch { times: at..at + 1, is_newest_first: false, limit: MOST },
-        Stretch { times: at + 1..at + after.reach, is_newest_first: false, limit: after.count + 1 },
-    ];
-    let rows = request.query(&lookup::around(message, columns, &stretches)).await?;
-    let mut messages = message::from_rows(&rows.batches)?;
-    if !messages.contains(message) {
-        messages.push(message.clone());
-    }
-    messages.sort_by_cached_key(|other| (other.timestamp, other.text("received_at")));
-    messages.reverse();
-    let newer = messages.iter().filter(|other| other.timestamp > at).count();
-    let older = messages.iter().filter(|other| other.timestamp < at).count();
+
+    // One more is read on each side, which shows whether there are more.
+    let extents = [&before, &after].map(|side| Extent { limit: side.count + 1, reach: side.reach });
+    let messages = lookup::around(request, message, columns, extents).await?;
+    let newer = messages.iter().take_while(|other| !other.is(message)).count();
+    let older = messages.len() - newer - 1;
     let shown = &messages[newer.saturating_sub(after.count)..messages.len() - older.saturating_sub(before.count)];
+
     Ok(html! {
         @if has_no_process { p.note { "This message has no process ID, so these are from its logger on the same host." } }
         (after.more(request, newer, "newer"))
-        (table(request, search, shown, Purpose::Context(&message.id())))
+        (table(request, search, shown, Purpose::Context(message)))
         (before.more(request, older, "older"))
     })
 }

@@ -1,5 +1,6 @@
 //! Turns a part of a message's text that a user has selected, or a mask in a pattern, into a field of the search.
 use super::columns;
+use super::live::SINCE;
 use crate::part::messages::{self, PATH};
 use crate::part::search::{KEPT, LIVE, Search};
 use crate::query::ViewError;
@@ -25,7 +26,7 @@ static MEASUREMENT: LazyLock<Regex> = LazyLock::new(|| {
 pub(super) fn form(request: &RequestContext, search: &Search) -> Html {
     html! { form.extract action=(ADDRESS) hidden {
         (request.frame(&[&KEPT[..], &["filter", as_typed::KEY]].concat()))
-        @if search.path == LIVE { input type="hidden" name="live" value="true"; }
+        @if search.path == LIVE { (request.hidden(|name| name == SINCE)) }
         label { "Make " code {} " a field named" input name="name" required autocomplete="off" autocapitalize="off" spellcheck="false"; }
         button.primary type="submit" { "Add" }
         p.note role="alert" {}
@@ -55,8 +56,8 @@ pub(super) async fn address(request: RequestContext) -> Result<Json<String>, Vie
             .to_string();
     let column = format!("fields.{}", extraction.name);
     let columns = columns::with(messages::columns(&request), &column).join(",");
-    let path = if request.get("live").is_some() { LIVE } else { PATH };
-    Ok(Json(search.link(&request, path, &[("filter", &filter), ("columns", &columns)])))
+    let path = if request.get(SINCE).is_some() { LIVE } else { PATH };
+    Ok(Json(search.link(&request, path, &[("filter", &filter), ("columns", &columns), (SINCE, text(SINCE))])))
 }
 
 /// Returns the newest payload that has the pattern, and the place of one of its masks.

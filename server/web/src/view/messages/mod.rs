@@ -7,9 +7,11 @@
 //! | `newest`, `counts` | the page's two queries: for the newest messages, and for all counts |
 //! | `columns` | the choice of columns for the list, which is in [`crate::part::messages`] |
 //! | `extract` | makes a field of a part of the text |
-//! | `live`, `patterns` | the messages as they arrive, or grouped by similar text |
+//! | `live`, `arrivals` | the messages as they arrive, and the queries for those |
+//! | `patterns` | the messages grouped by similar text |
 //! | `row`, `context` | the page of one message, and the messages around it |
 //! | `of_trace` | the messages of a trace |
+mod arrivals;
 mod columns;
 mod context;
 mod counts;
@@ -53,6 +55,8 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get(extract::ADDRESS, extract::address),
         Route::get(LIVE, show),
         Route::post(LIVE, live::rows),
+        Route::get(live::STORED, live::stored),
+        Route::get(live::OLDER, live::older),
     ]
 }
 
@@ -67,7 +71,11 @@ pub(super) fn tabs(request: &RequestContext) -> Html {
     } }
 }
 
-async fn show(request: RequestContext) -> Page {
+async fn show(mut request: RequestContext) -> Page {
+    if request.path == LIVE {
+        live::begin(&mut request);
+    }
+
     let mut page = request.page("Logs");
     let path = [PATTERNS, LIVE].into_iter().find(|path| request.path == *path).unwrap_or(PATH);
     let search = Search::new(&request, path);

@@ -49,7 +49,7 @@ pub(super) struct Sample {
 }
 
 /// Runs the query for `limit` rows, or for fewer if that many do not fit into memory. Also returns the limit that held.
-async fn as_many_as_fit(
+pub(super) async fn as_many_as_fit(
     request: &RequestContext,
     mut limit: usize,
     sql: impl Fn(usize) -> String,

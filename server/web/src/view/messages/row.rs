@@ -70,7 +70,7 @@ fn fields(request: &RequestContext, search: &Search, message: &Message) -> Html 
             (text::block(&message.text("payload")))
             (message.long_fields())
             p.acts {
-                a href=(address(request, search, message, &message.id())) { "Permalink and context" }
+                a href=(address(request, search, message)) { "Permalink and context" }
                 @if let Some(trace) = message.trace() {
                     @let span = message.span().map(|span| format!("#span-{span}")).unwrap_or_default();
                     " · " a.trace href={ (request.link(&format!("/traces/{trace}"), &[])) (span) } { "View trace" }
