@@ -39,7 +39,7 @@ async fn rows(request: RequestContext) -> Result<Html, ViewError> {
         return Ok(block::empty("No spans in the last ten minutes.", "They are shown here as they arrive."));
     }
     let table = ScrollTable::new("Spans", "data").texts(["received", "service", "operation", "kind"]);
-    Ok(table.numbers(["duration"]).texts(["status"]).show(html! { @for row in &rows {
+    let list = table.numbers(["duration"]).texts(["status"]).show(html! { @for row in &rows {
         @let link = request.link(&format!("/traces/{}", row.trace_id), &[("span", &row.span_id)]);
         tr {
             td.t { (time(row.received_at)) }
@@ -49,5 +49,13 @@ async fn rows(request: RequestContext) -> Result<Html, ViewError> {
             td.n { (format::nanos(row.duration_nanos)) }
             td { @if row.status == "error" { span.badge.bad { "error" } } @else { (row.status) } }
         }
-    } }))
+    } });
+
+    let search = [("filter", request.get("filter").unwrap_or_default()), ("results", "spans")];
+    Ok(html! {
+        (list)
+        @if rows.len() == read::SPANS {
+            p.note { "These are the newest " (read::SPANS) " spans. " a href=(request.link("/traces", &search)) { "Search all spans" } }
+        }
+    })
 }

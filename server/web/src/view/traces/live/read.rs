@@ -5,7 +5,7 @@ use metlog_read::filter::Filter;
 use metlog_reports::range::timestamp;
 use serde::Deserialize;
 
-const SPANS: usize = 100;
+pub(super) const SPANS: usize = 100;
 
 /// Only spans that arrived within this many µs are read.
 const BACK_MICROS: i64 = 600_000_000;
