@@ -52,16 +52,38 @@ export class Server {
     writeFileSync(config, `${LISTENER}[query]\ntime_max = "2m"\n[statsd]\nflush_interval = "1s"\n[sink.parquet]\nroll_after = "5s"\n[web]\nreports = "${server.reports}"\n`);
     appendFileSync(config, (hasReceivers ? await server.startReceivers() : "") + settings);
     const any = "127.0.0.1:0";
-    server.process = launch(binary, ["up", ...flags, "--config", config, "--data", join(server.folder, "data"), "--http", any, "--metlog", any, "--statsd", any], { cwd: server.folder, stdio: ["ignore", "pipe", "inherit"] });
-    let text = "";
-    server.process.stdout.on("data", (more) => { text += more; });
-    await server.until("the server is up", () => /web UI +(http\S+)/.test(text));
-    const address = (name) => text.match(new RegExp(`^ +${name} +(\\S+)`, "m"))[1];
-    server.base = address("web UI").replace(/\/$/, "");
-    server.metlog = Number(address("metlog").split(":")[1]);
-    server.statsd = Number(address("statsd").split(":")[1]);
-    server.otlp = `http://${address("otlp_http")}`;
+    server.arguments = ["up", ...flags, "--config", config, "--data", join(server.folder, "data"), "--http", any, "--metlog", any, "--statsd", any];
+    await server.run();
     return server;
+  }
+
+  /** Starts the process, and learns its addresses. */
+  async run() {
+    this.process = launch(this.binary, this.arguments, { cwd: this.folder, stdio: ["ignore", "pipe", "inherit"] });
+    let text = "";
+    this.process.stdout.on("data", (more) => { text += more; });
+    await this.until("the server is up", () => /web UI +(http\S+)/.test(text));
+    const address = (name) => text.match(new RegExp(`^ +${name} +(\\S+)`, "m"))[1];
+    this.base = address("web UI").replace(/\/$/, "");
+    this.metlog = Number(address("metlog").split(":")[1]);
+    this.statsd = Number(address("statsd").split(":")[1]);
+    this.otlp = `http://${address("otlp_http")}`;
+  }
+
+  async end() {
+    const ended = new Promise((ended) => { this.process.once("exit", ended); });
+    this.process.kill("SIGTERM");
+    await ended;
+  }
+
+  /** Stops it, does something meanwhile, and starts it on the same data, with other ports. */
+  async restart(meanwhile) {
+    await this.end();
+    try {
+      await meanwhile();
+    } finally {
+      await this.run();
+    }
   }
 
   /** Starts it without the demo's reports, so that each test finds only its own. With receivers, the demo saves no alert. */
@@ -158,9 +180,7 @@ export class Server {
   }
 
   async stop() {
-    const ended = new Promise((ended) => { this.process.once("exit", ended); });
-    this.process.kill("SIGTERM");
-    await ended;
+    await this.end();
     rmSync(this.folder, { recursive: true, force: true });
   }
 }
