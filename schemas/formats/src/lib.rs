@@ -33,6 +33,7 @@ pub mod otlp_logs;
 pub mod otlp_metrics;
 pub mod otlp_traces;
 pub mod prometheus;
+mod raw_json;
 pub mod remote_write;
 mod sample;
 pub mod scribe;
@@ -44,6 +45,7 @@ pub mod syslog;
 pub mod thrift;
 #[cfg(feature = "toy")]
 pub mod toy;
+pub mod trace_file;
 pub mod wire;
 pub mod zipkin;
 

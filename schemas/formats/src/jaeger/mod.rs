@@ -6,6 +6,7 @@
 mod batch;
 mod fields;
 mod format;
+pub(crate) mod json;
 mod proto;
 pub mod request;
 mod sender;

@@ -16,75 +16,75 @@ use metlog_model::span::{Refusal, SpanRow, SpanRows, Value};
 use std::borrow::Cow;
 
 /// The fields of `Batch`.
-mod batch_field {
-    pub(super) const SPANS: u32 = 1;
+pub(super) mod batch_field {
+    pub(crate) const SPANS: u32 = 1;
     pub(crate) const PROCESS: u32 = 2;
 }
 
 /// The fields of `Process`.
-mod process_field {
+pub(super) mod process_field {
     pub(crate) const SERVICE_NAME: u32 = 1;
-    pub(super) const TAGS: u32 = 2;
+    pub(crate) const TAGS: u32 = 2;
 }
 
 /// The fields of `Span`.
-mod span_field {
-    pub(super) const TRACE_ID: u32 = 1;
+pub(super) mod span_field {
+    pub(crate) const TRACE_ID: u32 = 1;
     pub(crate) const SPAN_ID: u32 = 2;
-    pub(super) const OPERATION_NAME: u32 = 3;
+    pub(crate) const OPERATION_NAME: u32 = 3;
     pub(crate) const REFERENCES: u32 = 4;
     pub(crate) const FLAGS: u32 = 5;
     pub(crate) const START_TIME: u32 = 6;
-    pub(super) const DURATION: u32 = 7;
-    pub(super) const TAGS: u32 = 8;
-    pub(super) const LOGS: u32 = 9;
+    pub(crate) const DURATION: u32 = 7;
+    pub(crate) const TAGS: u32 = 8;
+    pub(crate) const LOGS: u32 = 9;
     pub(crate) const PROCESS: u32 = 10;
     pub(crate) const WARNINGS: u32 = 12;
 }
 
 /// The fields of `Timestamp` and `Duration`.
-mod time_field {
-    pub(super) const SECONDS: u32 = 1;
+pub(super) mod time_field {
+    pub(crate) const SECONDS: u32 = 1;
     pub(crate) const NANOS: u32 = 2;
 }
 
 /// The fields of `SpanRef`.
-mod reference_field {
-    pub(super) const TRACE_ID: u32 = 1;
+pub(super) mod reference_field {
+    pub(crate) const TRACE_ID: u32 = 1;
     pub(crate) const SPAN_ID: u32 = 2;
-    pub(super) const TYPE: u32 = 3;
+    pub(crate) const TYPE: u32 = 3;
 }
 
 /// The fields of `Log`.
-mod log_field {
-    pub(super) const TIMESTAMP: u32 = 1;
-    pub(super) const FIELDS: u32 = 2;
+pub(super) mod log_field {
+    pub(crate) const TIMESTAMP: u32 = 1;
+    pub(crate) const FIELDS: u32 = 2;
 }
 
 /// The fields of `KeyValue`.
-mod tag_field {
-    pub(super) const KEY: u32 = 1;
-    pub(super) const TYPE: u32 = 2;
-    pub(super) const STRING: u32 = 3;
+pub(super) mod tag_field {
+    pub(crate) const KEY: u32 = 1;
+    pub(crate) const TYPE: u32 = 2;
+    pub(crate) const STRING: u32 = 3;
     pub(crate) const BOOL: u32 = 4;
-    pub(super) const INT: u32 = 5;
-    pub(super) const DOUBLE: u32 = 6;
-    pub(super) const BINARY: u32 = 7;
+    pub(crate) const INT: u32 = 5;
+    pub(crate) const DOUBLE: u32 = 6;
+    pub(crate) const BINARY: u32 = 7;
 }
 
 /// The values of the enum `ValueType`.
-mod tag_type {
-    pub(super) const STRING: u64 = 0;
+pub(super) mod tag_type {
+    pub(crate) const STRING: u64 = 0;
     pub(crate) const BOOL: u64 = 1;
-    pub(super) const INT: u64 = 2;
-    pub(super) const DOUBLE: u64 = 3;
-    pub(super) const BINARY: u64 = 4;
+    pub(crate) const INT: u64 = 2;
+    pub(crate) const DOUBLE: u64 = 3;
+    pub(crate) const BINARY: u64 = 4;
 }
 
 /// The only field of a `PostSpansRequest`.
 pub(super) const BATCH: u32 = 1;
 /// The `SpanRefType` of [`Reference::FollowsFrom`].
-const FOLLOWS_FROM: u64 = 1;
+pub(super) const FOLLOWS_FROM: u64 = 1;
 /// The refusal reason for invalid protobuf.
 const REASON: &str = "jaeger_bad_protobuf";
 const NANOS_PER_SECOND: i64 = 1_000_000_000;

@@ -17,7 +17,7 @@
 //! enclosing messages.
 use super::DEPTH_MAX;
 use super::fields::{any_field, metric_field, number_field};
-use super::messages::{Field, METRIC, Message, ProtoType, RESOURCE, SCOPE};
+use super::messages::{Field, METRIC, Message, ProtoType, RESOURCE, SCOPE, TRACES_REQUEST};
 use super::proto::{put_bytes, put_fixed32, put_fixed64, put_message, put_number};
 use crate::metlog_json::replace_surrogates;
 use jiter::{Jiter, JiterError, JiterErrorType, JsonErrorType, LinePosition, Peek};
@@ -33,6 +33,9 @@ const SIGNALS: [([&str; 2], &str); 3] = [
     (["resourceLogs", "resource_logs"], "/v1/logs"),
     (["resourceMetrics", "resource_metrics"], "/v1/metrics"),
 ];
+/// The keys that Tempo and Grafana save traces with, each with its name in OTLP.
+const SAVED_KEYS: [(&str, &str); 3] =
+    [("batches", "resourceSpans"), ("instrumentationLibrarySpans", "scopeSpans"), ("instrumentationLibrary", "scope")];
 /// An error shows this much of an unknown key.
 const KEY_CHARS_SHOWN: usize = 64;
 
@@ -51,10 +54,21 @@ impl std::fmt::Display for Invalid {
 /// # Errors
 /// If the request is not JSON, has the wrong outer structure, or has an invalid or unknown part and no valid item.
 pub fn to_protobuf(message: &'static Message, json: &[u8]) -> Result<Vec<u8>, Invalid> {
+    transcode(message, json, false)
+}
+
+/// Like [`to_protobuf`], for traces that a tool has saved. These may also have [`SAVED_KEYS`], and ids in base64 or
+/// without leading zeros.
+pub(crate) fn saved_traces_to_protobuf(json: &[u8]) -> Result<Vec<u8>, Invalid> {
+    transcode(&TRACES_REQUEST, json, true)
+}
+
+fn transcode(message: &'static Message, json: &[u8], is_saved: bool) -> Result<Vec<u8>, Invalid> {
     let repaired = replace_surrogates(json);
     let text = repaired.as_deref().unwrap_or(json);
     let mut reader = Reader {
         text,
+        is_saved,
         offset: 0,
         json: parser(text),
         first_error: None,
@@ -83,6 +97,14 @@ fn is_request(message: &Message) -> bool {
     message.fields.iter().any(|field| SIGNALS.iter().any(|(keys, _)| keys.contains(&field.name)))
 }
 
+/// Reads an id of `length` bytes as tools save it. In base64, both lengths of ids end with padding.
+fn saved_id(text: &str, length: usize) -> Option<Vec<u8>> {
+    if text.ends_with('=') || text.is_empty() {
+        return unbase64(text);
+    }
+    unhex(&format!("{text:0>digits$}", digits = 2 * length))
+}
+
 fn parser(text: &[u8]) -> Jiter<'_> {
     Jiter::new(text).with_allow_inf_nan()
 }
@@ -98,6 +120,8 @@ struct Error {
 /// The state of transcoding one request.
 struct Reader<'j> {
     text: &'j [u8],
+    /// True for traces that a tool has saved, and false for a request.
+    is_saved: bool,
     /// The offset in `text` at which the parser started. The parser is restarted after each skipped value.
     offset: usize,
     json: Jiter<'j>,
@@ -156,7 +180,9 @@ impl Reader<'_> {
             });
         }
         // The loop runs once per key. `field` is an error with the key if that is unknown.
+        let other_keys = if self.is_saved { &SAVED_KEYS[..] } else { &[] };
         let find = |key: &str| {
+            let key = other_keys.iter().find(|(other, _)| *other == key).map_or(key, |(_, name)| *name);
             let known = message.fields.iter().find(|field| field.name == key || field.original == key);
             known.ok_or_else(|| key.chars().take(KEY_CHARS_SHOWN).collect::<String>())
         };
@@ -288,7 +314,10 @@ impl Reader<'_> {
                 put_bytes(number, &bytes.ok_or_else(|| self.type_error(field, "base64"))?, to);
             }
             ProtoType::Id => {
-                let bytes = unhex(self.text(field, peek)?);
+                let bytes = match self.is_saved {
+                    true => saved_id(self.text(field, peek)?, if field.name == "traceId" { 16 } else { 8 }),
+                    false => unhex(self.text(field, peek)?),
+                };
                 put_bytes(number, &bytes.ok_or_else(|| self.type_error(field, "hexadecimal digits"))?, to);
             }
             ProtoType::Bool => {
