@@ -185,6 +185,7 @@ pub(crate) fn serve(
         merge_status: merging.progress,
         has_only_logs: config.intake.reads_files_once,
         ..Site::new(pool, live, config.web.reports.clone(), config.sinks.parquet.place().to_owned())
+            .within_memory(config.listener.budget.bytes_max())
     };
     let idle_after = config.listener.statsd_windows.idle_after;
     let graphite = metlog_graphite::Config { naming: config.sinks.naming.clone(), idle_after };

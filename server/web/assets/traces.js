@@ -82,11 +82,8 @@ function saved() {
 /** A file that is chosen is opened. */
 function upload() {
   const form = document.querySelector("form[data-upload]");
-  form?.querySelector("input[type=file]").addEventListener("change", async (event) => {
-    const [file] = event.target.files;
-    if (!file) return;
-    form.elements.json.value = await file.text();
-    form.submit();
+  form?.querySelector("input[type=file]").addEventListener("change", (event) => {
+    if (event.target.files.length > 0) form.requestSubmit();
   });
 }
 

@@ -1,4 +1,6 @@
 //! The state that all pages share: the query workers, the running listener, reports and alerts.
+pub(crate) mod uploads;
+
 use crate::live::Live;
 use crate::watch::Watch;
 use metlog_alerts::Alerts;
@@ -8,6 +10,7 @@ use metlog_model::warehouse_status::WarehouseStatus;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch::{Receiver, channel};
+use uploads::Uploads;
 
 /// The page's data sources. Clones share the same state.
 #[derive(Clone)]
@@ -25,6 +28,8 @@ pub struct Site {
     pub warehouse: String,
     /// The alert rules and their state, or `None` if this server does not evaluate rules.
     pub alerts: Option<Arc<Alerts>>,
+    /// The files of traces that users have opened.
+    pub uploads: Arc<Uploads>,
     /// What the compactor, which merges stored files, found when it last examined the warehouse.
     pub warehouse_status: Receiver<WarehouseStatus>,
     /// The progress of merging.
@@ -51,10 +56,17 @@ impl Site {
             reports,
             warehouse,
             alerts: None,
+            uploads: Arc::default(),
             warehouse_status: channel(WarehouseStatus::default()).1,
             merge_status: channel(MergeStatus::default()).1,
             has_only_logs: false,
         }
+    }
+
+    /// Sizes the room for uploaded files for a server whose `limits.memory` is `budget_bytes`.
+    #[must_use]
+    pub fn within_memory(self, budget_bytes: u64) -> Site {
+        Site { uploads: Arc::new(Uploads::new(budget_bytes)), ..self }
     }
 
     /// Returns true if live rows are available, from this process's listener or from the warehouse's other listeners.

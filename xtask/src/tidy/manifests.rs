@@ -39,7 +39,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("incidents", "model filter"),
     ("reports", "model runtime document store read engine promql incidents"),
     ("alerts", "model runtime document store kept read engine promql incidents reports"),
-    ("web", "model read engine api traces promql incidents reports alerts"),
+    ("web", "model formats read engine api traces promql incidents reports alerts"),
     (
         "server",
         "model runtime store listener read engine api graphite traces promql fleet http incidents reports alerts web",

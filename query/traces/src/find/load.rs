@@ -76,7 +76,7 @@ impl Traces {
     /// If the query fails.
     #[boxed]
     pub async fn load(&self, ids: &[TraceId]) -> Result<Found, Error> {
-        let mut found = Found { order: ids.to_vec(), memory: self.rows.memory(), ..Found::default() };
+        let mut found = Found::new(ids, self.rows.memory());
         if ids.len() > IDS_AT_ONCE {
             found.memory.take_turn().await?;
         }
@@ -228,11 +228,16 @@ fn count_items(span: read::Span<'_>) -> usize {
     span.attributes().count() + events + links
 }
 
-fn unreadable(error: &arrow::error::ArrowError) -> Error {
+pub(super) fn unreadable(error: &arrow::error::ArrowError) -> Error {
     Error::new(ErrorKind::Internal, format!("rows of spans: {error}"))
 }
 
 impl Found {
+    /// Starts a result for these traces, without any rows.
+    pub(super) fn new(ids: &[TraceId], memory: ResultMemory) -> Found {
+        Found { order: ids.to_vec(), memory, ..Found::default() }
+    }
+
     /// Adds the rows of one read, and reserves their memory.
     ///
     /// The memory for all batches is reserved in one step. A load with a single read therefore holds no memory while it
@@ -332,7 +337,7 @@ impl Found {
 
 /// Recently seen resources and scopes, so that spans with equal ones share one allocation.
 #[derive(Default)]
-struct SharedParts {
+pub(super) struct SharedParts {
     resources: Vec<Arc<Resource>>,
     scopes: Vec<Arc<Scope>>,
 }
@@ -353,7 +358,7 @@ fn shared<T: PartialEq>(known: &mut Vec<Arc<T>>, new: T) -> Arc<T> {
 }
 
 impl SharedParts {
-    fn span(&mut self, of: read::Span<'_>) -> Span {
+    pub(super) fn span(&mut self, of: read::Span<'_>) -> Span {
         let resource = Resource {
             attributes: attributes(of.resource_attributes()),
             dropped_attributes: of.resource_dropped_attributes(),

@@ -3,6 +3,7 @@
 //! All queries run in the server's pool of worker processes, with the caller's permissions. Spans are read in pages of
 //! [`SPANS_A_PAGE`], up to [`SPANS_MAX`] spans in total. The loaded spans are returned in a [`Found`]. Until the caller
 //! drops that value, it keeps enough of the server's memory reserved to build a response from the spans.
+mod file;
 mod load;
 mod outline;
 mod over_time;
@@ -16,6 +17,7 @@ mod tag_condition;
 mod tags;
 mod undated;
 
+pub use file::TraceFile;
 pub use load::Found;
 pub use outline::Outline;
 pub use over_time::{Bucket, OverTime};

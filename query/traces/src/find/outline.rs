@@ -7,6 +7,7 @@ use crate::error::Error;
 use crate::output::batch_bytes;
 use crate::trace::{Attribute, Resource, Span, SpanId, SpanKind, Status, Trace, TraceId};
 use hashbrown::HashMap;
+use metlog_model::span::read;
 use metlog_runtime::boxed;
 use std::sync::Arc;
 
@@ -67,7 +68,45 @@ impl Traces {
     }
 }
 
+/// Returns the resource that has only these values of [`HOSTS`].
+fn of_host(host: [&str; 3]) -> Arc<Resource> {
+    let given = HOSTS.into_iter().zip(host).filter(|(_, value)| !value.is_empty());
+    let attributes = given.map(|(key, value)| Attribute::text(key, value)).collect();
+    Arc::new(Resource { attributes, ..Resource::default() })
+}
+
 impl Outline {
+    /// Outlines a trace whose rows are at hand.
+    pub(super) fn from_spans<'r>(id: TraceId, rows: impl Iterator<Item = read::Span<'r>>) -> Outline {
+        let mut resources = HashMap::new();
+        let blank = Span::default();
+        let outlined = |row: read::Span<'r>| {
+            let host = HOSTS.map(|key| row.resource_attributes().text(key).unwrap_or_default());
+            let extra = |key: &str| Some((key.to_owned(), row.extra(key)?.to_owned()));
+            Span {
+                trace_id: id,
+                span_id: SpanId::parse(row.span_id()).unwrap_or_default(),
+                parent_id: SpanId::parse(row.parent_span_id()).unwrap_or_default(),
+                service: row.service().to_owned(),
+                name: row.name().to_owned(),
+                kind: row.kind(),
+                status: row.status(),
+                start: row.start_unix_nanos(),
+                end: row.start_unix_nanos().saturating_add_signed(row.duration_nanos().unwrap_or_default().max(0)),
+                resource: Arc::clone(resources.entry(host).or_insert_with(|| of_host(host))),
+                source: row.source().to_owned(),
+                extras: undated::EXTRAS.into_iter().filter_map(extra).collect(),
+                ..blank.clone()
+            }
+        };
+        let mut spans: Vec<Span> = rows.map(outlined).collect();
+        spans.sort_by_key(|span| (span.start, span.span_id));
+
+        let mut outline = Outline { total: spans.len() as u64, trace: Trace { id, spans }, ..Outline::default() };
+        outline.shorten(settle_times);
+        outline
+    }
+
     /// Applies `adjustments`, such as the correction of clock skew, to the trace. Two spans count as duplicates if all
     /// the fields that an outline has are equal.
     pub fn adjust(&mut self, adjustments: Adjustments) {
@@ -102,11 +141,7 @@ impl Outline {
         let blank = Span::default();
         for row in 0..rows {
             let host = hosts.each_ref().map(|column| text(column, row));
-            let resource = resources.entry(host).or_insert_with(|| {
-                let given = HOSTS.into_iter().zip(host).filter(|(_, value)| !value.is_empty());
-                let attributes = given.map(|(key, value)| Attribute::text(key, value)).collect();
-                Arc::new(Resource { attributes, ..Resource::default() })
-            });
+            let resource = resources.entry(host).or_insert_with(|| of_host(host));
             let span_id = SpanId::parse(text(&ids, row)).unwrap_or_default();
             let start = starts[row].cast_unsigned();
             let extras = undated::EXTRAS.into_iter().zip(extras.each_ref().map(|column| text(column, row)));
@@ -143,11 +178,21 @@ impl Outline {
         let list: Vec<String> = ids.iter().map(|id| format!("'{id}'")).collect();
         let of = sql::of_traces(&[self.trace.id]);
         let list = list.join(", ");
-        let limit = ids.len().saturating_mul(4);
+        let limit = Outline::rows_max(ids.len());
         let mut found = Found::default();
         let rows = traces.sql(format!("select * from spans where {of} and span_id in ({list}) limit {limit}")).await?;
         found.add(rows).await?;
-        let mut trace = Trace { id: self.trace.id, spans: found.plain() };
+        Ok(self.settled(found.plain()))
+    }
+
+    /// Returns the most rows that are read for this many span ids. Halves, and duplicates, share an id.
+    pub(super) fn rows_max(ids: usize) -> usize {
+        ids.saturating_mul(4)
+    }
+
+    /// Gives some full spans the times that they have in the outline.
+    pub(super) fn settled(&self, spans: Vec<Span>) -> Vec<Span> {
+        let mut trace = Trace { id: self.trace.id, spans };
         trace.spans.sort_by_key(|span| span.start);
         join_halves(&mut trace);
         for span in trace.spans.iter_mut().filter(|span| undated::is_undated(span)) {
@@ -155,6 +200,6 @@ impl Outline {
                 undated::move_to(span, self.trace.spans[at].start);
             }
         }
-        Ok(trace.spans)
+        trace.spans
     }
 }

@@ -2,9 +2,9 @@
 use super::load::IN_HALVES;
 use super::{Columns, SpanScan, Traces, sql, text, undated};
 use crate::error::{Error, ErrorKind};
-use crate::trace::TraceId;
+use crate::trace::{Status, Trace, TraceId};
 use metlog_runtime::boxed;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// For up to this many traces, the spans are fetched and added up in this process, which saves planning a query.
 const FEW_TRACES_MAX: usize = 100;
@@ -46,6 +46,32 @@ pub struct Summary {
 }
 
 impl Summary {
+    /// Summarises a trace whose spans are at hand.
+    pub(super) fn from_trace(trace: &Trace) -> Summary {
+        let mut counts: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+        for span in &trace.spans {
+            let (spans, errors) = counts.entry(&span.service).or_default();
+            *spans += 1;
+            *errors += u64::from(span.status == Status::Error);
+        }
+        let count = |(name, (spans, errors)): (&str, _)| ServiceCount { name: name.to_owned(), spans, errors };
+        let mut services: Vec<ServiceCount> = counts.into_iter().map(count).collect();
+        services.sort_by_key(|service| std::cmp::Reverse(service.spans));
+
+        let root = trace.root().map(|root| &trace.spans[root]);
+        Summary {
+            id: trace.id,
+            root_service: root.map(|root| root.service.clone()).unwrap_or_default(),
+            root_name: root.map(|root| root.name.clone()).unwrap_or_default(),
+            start: trace.start(),
+            end: trace.end(),
+            spans: trace.spans.len() as u64,
+            errors: services.iter().map(|service| service.errors).sum(),
+            orphans: 0,
+            services,
+        }
+    }
+
     /// Returns the nanoseconds from the first span's start to the last span's end.
     pub fn duration(&self) -> u64 {
         self.end.saturating_sub(self.start)

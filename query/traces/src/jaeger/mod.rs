@@ -15,14 +15,12 @@ mod json;
 mod measures;
 pub(crate) mod parameters;
 mod paths;
-mod read;
 pub(crate) mod texts;
 mod v1;
 mod v3;
 
 pub use grpc::grpc_methods;
 pub use json::{TraceJson, trace as trace_json};
-pub use read::read_traces;
 pub use texts::duration;
 
 use crate::visible::Source;

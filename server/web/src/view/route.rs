@@ -2,7 +2,6 @@
 //! list, so that they cannot miss a route.
 use crate::site::Site;
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::routing::{MethodRouter, get, post};
 
@@ -20,11 +19,6 @@ impl Route {
 
     pub(crate) fn post<H: Handler<T, Site>, T: 'static>(path: &'static str, handler: H) -> Route {
         Route { method: "POST", path, handler: post(handler) }
-    }
-
-    /// Replaces the default size limit for the request's body.
-    pub(crate) fn with_body_limit(self, bytes: usize) -> Route {
-        Route { method: self.method, path: self.path, handler: self.handler.layer(DefaultBodyLimit::max(bytes)) }
     }
 
     pub(crate) fn add_to(self, router: Router<Site>) -> Router<Site> {

@@ -22,16 +22,16 @@ pub(super) fn table(outline: &Outline, plot: &Plot) -> Html {
     let longest = plot.nanos;
     html! {
         p.note { "Calls in start order, nested under their callers." }
-        @let table = ScrollTable::new("Calls", "data").texts(["call", "service"])
+        @let table = ScrollTable::new("Calls", "data spans").texts(["call", "service"])
             .numbers(["after", "duration", "self"]).texts(["status"]);
         (table.show(html! { @for node in plot.nodes.iter().take(CALLS_MAX) {
             @let span = &outline.trace.spans[node.span];
             tr {
                 th scope="row" class={ "who d" (node.depth.min(24)) } { (visible(&span.name)) }
                 td { span class={ "service " (colour(&span.service)) } { (visible(&span.service)) } }
-                td.n { (format::nanos(span.start.saturating_sub(plot.start))) }
+                td.n data-label="after" { (format::nanos(span.start.saturating_sub(plot.start))) }
                 td.n { (format::nanos(span.duration())) (track(span.duration() as f64 / longest as f64)) }
-                td.n { (format::nanos(node.self_nanos)) (track(node.self_nanos as f64 / longest as f64)) }
+                td.n data-label="self" { (format::nanos(node.self_nanos)) (track(node.self_nanos as f64 / longest as f64)) }
                 td { @if span.status.word() == "error" { span.badge.bad { "error" } } @else { (span.status.word()) } }
             }
         } }))

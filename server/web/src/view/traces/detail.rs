@@ -2,6 +2,7 @@
 //! span's messages.
 use super::format;
 use super::links::spans_linking_to;
+use super::source::Source;
 use super::waterfall::{Plot, ROWS};
 use crate::request::RequestContext;
 use crate::text::{block, cell, has_lines, headline, visible};
@@ -20,6 +21,7 @@ const LISTED_MAX: usize = 500;
 /// timeline (the waterfall) draws, whose times may be corrected for clock skew.
 pub(super) fn show(
     request: &RequestContext,
+    source: &Source,
     outlined: &Span,
     span: &Span,
     node: &Node,
@@ -29,7 +31,7 @@ pub(super) fn show(
     let trace_start = plot.start;
     // In a long trace, the parent can be on another page of the waterfall. The link must then load the page with the
     // parent, and not only jump to an anchor.
-    let is_windowed = plot.is_stored && plot.rows.len() > ROWS;
+    let is_windowed = plot.rows.len() > ROWS;
     let of_parent = is_windowed.then(|| request.here_with(&[("span", &span.parent_id.to_string()), ("at", "")]));
     let warnings: Vec<&String> = outlined.warnings.iter().chain(&span.warnings).collect();
     let id = span.span_id;
@@ -63,7 +65,7 @@ pub(super) fn show(
                 ul.links { @for link in span.links.iter().take(LISTED_MAX) { li {
                     @let is_parent = value_of(&link.attributes, "opentracing.ref_type").is_some_and(|of| of.to_text() == "child_of");
                     (if is_parent { "child of " } else { "follows from " })
-                    a.mono href=(request.link(&format!("/traces/{}", link.trace_id.short()), &[("span", &link.span_id.to_string())])) { (link.trace_id.short()) " / " (link.span_id) }
+                    a.mono href=(request.link(&source.name(link.trace_id).path(), &[("span", &link.span_id.to_string())])) { (link.trace_id.short()) " / " (link.span_id) }
                     (inline(&link.attributes))
                 } } }
                 (more(span.links.len(), LISTED_MAX))

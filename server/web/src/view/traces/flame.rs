@@ -102,15 +102,14 @@ pub(super) fn show(request: &RequestContext, outline: &Outline, plot: &Plot) -> 
         p.note {
             @if focused.is_some() { a.button href=(request.here_with(&[("focus", "")])) { "Show the whole trace" } " " }
             "Calls of the same operation are merged, and concurrent calls add up. "
-            (grouped(boxes.iter().map(|(frame, ..)| frame.spans).sum::<u64>())) " of " (grouped(spans.len() as u64)) " spans are drawn."
-            @if plot.is_stored { " Click a box to zoom in." }
+            (grouped(boxes.iter().map(|(frame, ..)| frame.spans).sum::<u64>())) " of " (grouped(spans.len() as u64)) " spans are drawn. Click a box to zoom in."
         }
         svg.flame viewBox=(format!("0 0 1000 {}", depth as f64 * HEIGHT)) role="group" aria-label="Flame graph" {
             @for (frame, from, width, depth) in &boxes {
                 @let span = &spans[frame.span];
                 @let y = *depth as f64 * HEIGHT;
                 @let name = if frame.spans > 1 { format!("{} ×{}", span.name, grouped(frame.spans)) } else { span.name.clone() };
-                a href=[plot.is_stored.then(|| request.here_with(&[("focus", &span.span_id.to_string())]))] {
+                a href=(request.here_with(&[("focus", &span.span_id.to_string())])) {
                     rect class={ "box " (colour(&span.service)) } x=(number(*from)) y=(number(y)) width=(number((width - 0.6).max(0.3))) height=(HEIGHT - 1.0) {
                         title { (visible_plain(&span.service)) ": " (visible_plain(&name)) ", " (format::nanos(frame.total as u64)) ", self " (format::nanos(frame.own as u64)) }
                     }

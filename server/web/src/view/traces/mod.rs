@@ -2,11 +2,13 @@
 //! and durations of operations. All state is in the URL, and nothing needs a script.
 mod calls;
 mod detail;
+mod diff;
 mod export;
 mod flame;
 mod format;
 mod lines;
 mod links;
+mod list;
 mod live;
 mod map;
 mod matches;
@@ -15,6 +17,7 @@ mod one;
 pub(super) mod peers;
 mod red;
 mod search;
+mod source;
 mod statistics;
 mod upload;
 mod waterfall;
@@ -30,6 +33,9 @@ use metlog_reports::chart::all_of;
 use metlog_traces::find::{Traces, shown_service};
 use std::sync::Arc;
 
+/// The path of the page that compares two traces.
+const DIFF: &str = "/traces/diff";
+
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/traces", search::show),
@@ -37,7 +43,10 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/traces/services", red::show),
         Route::get("/traces/live", live::show),
         Route::get("/traces/export", export::found),
-        Route::post("/traces/upload", upload::show).with_body_limit(upload::BODY_BYTES_MAX),
+        Route::get(DIFF, diff::show),
+        Route::get("/traces/upload", upload::start),
+        Route::post("/traces/upload", upload::receive),
+        Route::get("/traces/upload/{key}", upload::show),
         Route::get("/traces/{id}", one::show),
         Route::get("/traces/{id}/export", export::one),
     ]

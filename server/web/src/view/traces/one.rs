@@ -1,11 +1,11 @@
-//! The page of one trace: a header, followed by the view that the URL selects (waterfall, flame graph, statistics,
+//! The page of one trace, stored or uploaded: a header, followed by the view that the URL selects (waterfall, flame graph, statistics,
 //! calls or call graph).
+use super::source::{Source, TraceName};
 use super::waterfall::Plot;
-use super::{calls, downloads, flame, format, minimap, statistics, tabs, traces, waterfall};
+use super::{DIFF, calls, downloads, flame, format, minimap, statistics, tabs, upload, waterfall};
 use crate::cell::time;
 use crate::part::block;
 use crate::partial;
-use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::messages::of_trace::Logs;
@@ -13,9 +13,8 @@ use crate::view::page::Page;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use maud::{Html, html};
-use metlog_engine::trace::{Status, TraceId};
+use metlog_engine::trace::Status;
 use metlog_reports::number::{counted, grouped};
-use metlog_traces::adjust::{Adjustments, SKEW_MAX};
 use metlog_traces::find::Outline;
 
 /// The views of a trace, each with the value of the URL parameter `way` and a label.
@@ -28,19 +27,27 @@ const WAYS: [(&str, &str); 5] = [
 ];
 
 pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> Page {
-    let mut page = request.page(format!("Trace {text}")).in_section("Traces");
+    let name = TraceName::parse(&text);
+    let title = name.as_ref().map_or(text.clone(), |name| name.id.short());
+    let mut page = request.page(format!("Trace {title}")).in_section("Traces");
     page.script("traces.js");
     page.now(tabs(&request));
-    let Some(id) = TraceId::parse(&text) else {
-        page.status(StatusCode::BAD_REQUEST);
-        page.now(block::error(&ViewError::new(format!(
-            "{text} is not a valid trace ID: expected up to 32 hexadecimal digits"
-        ))));
-        return page;
+    let name = match name {
+        Ok(name) => name,
+        Err(error) => {
+            page.status(StatusCode::BAD_REQUEST);
+            page.now(block::error(&error));
+            return page;
+        }
     };
+    let source = match Source::from_name(&request, &name) {
+        Ok(source) => source,
+        Err(error) => return upload::gone(&request, &error),
+    };
+
     // Look up the trace before streaming starts, because the result determines the HTTP status.
-    match partial::collect(load(&request, id)).await {
-        (Ok(Some((outline, plot))), partial) => parts(&mut page, &request, Outline { partial, ..outline }, plot).await,
+    match partial::collect(source.outline(&request, name.id)).await {
+        (Ok(Some(outline)), partial) => parts(&mut page, &request, &source, Outline { partial, ..outline }).await,
         (Ok(None), Some(reason)) => {
             page.status(StatusCode::SERVICE_UNAVAILABLE);
             page.now(html! { (block::partial(Some(&reason))) (block::empty("The trace was not found in what could be read.", "Try again later.")) });
@@ -57,38 +64,25 @@ pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> P
     page
 }
 
-/// Loads the trace's outline (its spans without attributes, events or links), and lays it out. Returns `None` if the
-/// trace is not found.
-async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, Plot)>, ViewError> {
-    let Some(mut outline) = traces(request)?.outline(id).await? else { return Ok(None) };
-    let is_moved = request.get("skew") == Some("on");
-    // Adjustments repair a trace for display: they separate spans that share an ID, drop duplicates, and find clock
-    // skew. `delta_max` is how far a span may be moved to correct the skew. With zero, the skew is only reported.
-    let delta_max = if is_moved { SKEW_MAX } else { std::time::Duration::ZERO };
-    let adjustments =
-        Adjustments { shared_ids: true, duplicates: true, clock_skew: Some(delta_max), ..Adjustments::NONE };
-    outline.adjust(if request.get("raw") == Some("on") { Adjustments::NONE } else { adjustments });
-    let plot = Plot::new(request, &outline);
-    Ok(Some((outline, plot)))
-}
-
 /// Adds the header and the selected view to the page. `partial::collect` runs a future, and also returns the reason if
 /// its queries could not read all rows.
-async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, plot: Plot) {
+async fn parts(page: &mut Page, request: &RequestContext, source: &Source, outline: Outline) {
+    let plot = Plot::new(request, &outline);
+
     // Show the spans even if the trace's messages cannot be read.
     let (logs, of_logs) = partial::collect(Logs::read(request, &outline.trace)).await;
     let failed = html! { @if let Err(error) = &logs {
         p.banner.warn { "The messages of this trace could not be read: " (visible(&error.message)) }
     } };
     let logs = logs.unwrap_or_else(|_| Logs::none(&outline.trace));
-    page.now(head(request, &outline, &plot, &logs));
+    page.now(head(request, source, &outline, &plot, &logs));
     let shown = async {
         match request.get("way").unwrap_or_default() {
             "flame" => Ok(flame::show(request, &outline, &plot)),
-            "statistics" => statistics::show(request, &outline).await,
+            "statistics" => statistics::show(request, source, &outline).await,
             "calls" => Ok(calls::table(&outline, &plot)),
             "graph" => Ok(calls::graph(request, &outline)),
-            _ => waterfall::show(request, &outline, &plot, &logs)
+            _ => waterfall::show(request, source, &outline, &plot, &logs)
                 .await
                 .map(|rows| html! { (failed) (minimap::show(request, &outline, &plot)) (rows) }),
         }
@@ -100,7 +94,7 @@ async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, plot
     page.now(html! { section.card.trace { (block::partial(reason.as_deref())) (shown) } });
 }
 
-fn head(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs) -> Html {
+fn head(request: &RequestContext, source: &Source, outline: &Outline, plot: &Plot, logs: &Logs) -> Html {
     let trace = &outline.trace;
     let root = trace.root().map(|root| &trace.spans[root]);
     let services: std::collections::BTreeSet<&str> = trace.spans.iter().map(|span| span.service.as_str()).collect();
@@ -110,7 +104,8 @@ fn head(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs) -
     let depth = plot.nodes.iter().map(|node| node.depth + 1).max().unwrap_or_default();
     let is_moved = request.get("skew") == Some("on");
     let way = request.get("way").unwrap_or_default();
-    let path = format!("/traces/{}/export", trace.id.short());
+    let name = source.name(trace.id);
+    let path = format!("{}/export", name.path());
     html! {
         section.card.trace-head {
             p.title {
@@ -126,6 +121,7 @@ fn head(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs) -
                 @if errors > 0 { " · " span.badge.bad { (counted(errors as u64, "error")) } }
                 @if orphans > 0 { " · " span.badge.warn title="Spans whose parent has not arrived" { (grouped(orphans as u64)) " with a missing parent" } }
             }
+            @if let Source::Uploaded(file) = source { (upload::note(request, file)) }
             (block::partial(outline.partial.as_deref()))
             @if outline.total > trace.spans.len() as u64 {
                 p.banner.warn { "Showing the first " (grouped(trace.spans.len() as u64)) " of " (grouped(outline.total)) " spans." }
@@ -147,6 +143,7 @@ fn head(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs) -
             }
             p.files {
                 a href=(logs.link(request, None)) { "Related messages" } " "
+                a href=(request.link(DIFF, &[("trace", &name.to_string())])) { "Compare with another trace" } " "
                 (downloads(|format| request.link(&path, &[("format", format)])))
             }
         }

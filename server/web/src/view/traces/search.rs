@@ -1,7 +1,8 @@
 //! The trace search page: a form whose state is in the URL, a chart, and the results as traces or spans. Sorting
 //! applies to all matches, not only to one page.
 use super::matches::Matches;
-use super::{colour, downloads, duration_terms, format, searched, tabs, traces};
+use super::source::Source;
+use super::{colour, downloads, duration_terms, format, list, searched, tabs, traces, upload};
 use crate::cell::time;
 use crate::part::bars::track;
 use crate::part::block;
@@ -19,15 +20,12 @@ use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::chart::{Description, Keys, all_of};
 use metlog_reports::number::grouped;
-use metlog_traces::find::{Order, Search, Summary};
+use metlog_traces::find::{Order, Search};
 
 /// The number of results on a page, unless the URL gives another.
 const LIMIT: usize = 50;
 /// The most results on a page that the URL can ask for.
 pub(super) const LIMIT_MAX: usize = 1_000;
-
-/// The most services that are named in a trace's row.
-const SERVICES_MAX: usize = 6;
 
 /// The ID of the query bar's form. Controls that wait for data, such as the menu of services, are streamed later and
 /// lie outside the form's element. They join the form through this ID.
@@ -130,12 +128,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.now(html! {
         details.card {
             summary { "Open a trace file" }
-            form method="post" action=(request.link("/traces/upload", &[])) enctype="text/plain" data-upload {
-                p.note { "OTLP or Jaeger JSON. The file is displayed but not stored." }
-                input type="file" accept=".json,application/json" aria-label="Trace file";
-                textarea name="json" rows="4" aria-label="Trace as JSON" placeholder="… or paste it here" {}
-                button type="submit" { "Open" }
-            }
+            (upload::form(&request, ""))
         }
     });
     page
@@ -212,41 +205,10 @@ async fn of_traces(request: &RequestContext, matches: &Matches) -> Result<Html, 
         let advice = "Choose a longer time range, or fewer conditions.";
         return Ok(block::empty("No traces found.", advice));
     }
-    let longest = found.iter().map(Summary::duration).max().unwrap_or_default().max(1);
-    let sorted = |order: Order, title: &str| {
-        html! {
-            th.n[order != Order::Newest] scope="col" aria-sort=[(search.order == order).then_some("descending")] {
-                a href=(request.here_with(&[("sort", order.name()), ("offset", "")])) { (title) }
-            }
-        }
-    };
     Ok(html! {
-        @let table = ScrollTable::new("Traces", "data").cells(sorted(Order::Newest, "start")).texts(["trace"])
-            .cells(sorted(Order::Longest, "duration")).cells(sorted(Order::MostSpans, "spans"))
-            .cells(sorted(Order::MostErrors, "errors")).texts(["services"]);
-        (table.show(html! { @for trace in &found { (row(request, trace, longest)) } }))
+        (list::show(request, &Source::Stored, &found, search.order))
         (pages(request, search, found.len()))
     })
-}
-
-fn row(request: &RequestContext, trace: &Summary, longest: u64) -> Html {
-    let link = request.link(&format!("/traces/{}", trace.id.short()), &[]);
-    let rest = trace.services.len().saturating_sub(SERVICES_MAX);
-    html! { tr {
-        td.t { (time((trace.start / 1_000).cast_signed())) }
-        td {
-            a href=(link) {
-                @if trace.root_name.is_empty() { em { "no root yet" } } @else { (visible(&trace.root_service)) ": " (visible(&trace.root_name)) }
-            }
-            " " span.note.mono { (format::short_id(trace.id)) }
-        }
-        td.n { (format::nanos(trace.duration())) (track(trace.duration() as f64 / longest as f64)) }
-        td.n { (grouped(trace.spans)) }
-        td.n { @if trace.errors > 0 { span.badge.bad { (grouped(trace.errors)) } } @else { "0" } }
-        td { @for service in trace.services.iter().take(SERVICES_MAX) {
-            span class={ "service " (colour(&service.name)) } { (visible(&service.name)) " " (service.spans) } " "
-        } @if rest > 0 { span.note { "and " (rest) " more" } } }
-    } }
 }
 
 /// Renders links to the previous and next pages, and to downloads.
@@ -288,12 +250,12 @@ async fn of_spans(request: &RequestContext, search: &Search) -> Result<Html, Vie
     };
     Ok(html! {
         (block::partial(found.partial.as_deref()))
-        @let table = ScrollTable::new("Spans", "data").texts([sorting("newest", "start")])
+        @let table = ScrollTable::new("Spans", "data spans").texts([sorting("newest", "start")])
             .texts(["service", "operation", "kind"]).numbers([sorting("longest", "duration")]).texts(["status"]);
         (table.show(html! { @for span in &spans { tr {
             td.t { (time((span.start / 1_000).cast_signed())) }
             td { span class={ "service " (colour(&span.service)) } { (visible(&span.service)) } }
-            td { a href=(link(span)) { (visible(&span.name)) } " " (matching_attributes(span, search)) }
+            td.name { a href=(link(span)) { (visible(&span.name)) } " " (matching_attributes(span, search)) }
             td { (span.kind.word()) }
             td.n { (format::nanos(span.duration())) (track(span.duration() as f64 / longest as f64)) }
             td { @if span.status == Status::Error { span.badge.bad { "error" } " " (visible(&span.status_message)) } @else { (span.status.word()) } }

@@ -1,8 +1,7 @@
 //! The Statistics view of a trace, which groups spans by any attribute and shows the count and the total, self, mean,
 //! minimum and maximum time. A span's self time is the time not spent in its children.
-mod read;
-
 use super::format;
+use super::source::Source;
 use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -28,11 +27,11 @@ struct Group {
     most: u64,
 }
 
-pub(super) async fn show(request: &RequestContext, outline: &Outline) -> Result<Html, ViewError> {
+pub(super) async fn show(request: &RequestContext, source: &Source, outline: &Outline) -> Result<Html, ViewError> {
     let by = request.get("by").unwrap_or("service");
     let values = match by {
         "service" | "name" | "kind" | "status" => HashMap::new(),
-        key => read::attribute(request, outline, key).await?,
+        key => source.attribute(request, outline.trace.id, key).await?,
     };
     let mut groups: HashMap<String, Group> = HashMap::new();
     for node in tree::of(&outline.trace) {

@@ -6,7 +6,8 @@
 //!
 //! The layout comes from the trace's *outline*, which has the spans without their attributes, events and links. The
 //! *full* spans are read only for that page of rows.
-use super::{colour, detail, format, lines, traces};
+use super::source::Source;
+use super::{colour, detail, format, lines};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
@@ -23,7 +24,7 @@ use std::collections::{HashMap, HashSet};
 pub(super) const ROWS: usize = 200;
 
 /// Deeper rows are not indented further.
-const INDENTED_MAX: usize = 24;
+pub(super) const INDENTED_MAX: usize = 24;
 
 /// The number of parts into which the time labels above the bars divide the visible time.
 const QUARTERS: u128 = 4;
@@ -49,8 +50,6 @@ pub(super) struct Plot {
     pub(super) nanos: u64,
     /// The time range that the bars show, in nanoseconds since the start; the whole trace unless zoomed in.
     pub(super) zoom: (u64, u64),
-    /// False for an uploaded trace, which has no URL that links could lead back to.
-    pub(super) is_stored: bool,
 }
 
 impl Plot {
@@ -76,7 +75,7 @@ impl Plot {
         let of_span = request.get("span").and_then(SpanId::parse).and_then(row_of);
         let wanted = asked.unwrap_or_else(|| of_span.map_or(0, |row| row.saturating_sub(ROWS / 4)));
         let first = wanted.min(rows.len().saturating_sub(1));
-        Plot { nodes, rows, path: critical_path::of(trace), closed, first, start, nanos, zoom, is_stored: true }
+        Plot { nodes, rows, path: critical_path::of(trace), closed, first, start, nanos, zoom }
     }
 
     /// Returns the rows of the page, as indices into `nodes`.
@@ -115,16 +114,17 @@ fn zoomed(text: &str, nanos: u64) -> Option<(u64, u64)> {
 /// If the spans cannot be read.
 pub(super) async fn show(
     request: &RequestContext,
+    source: &Source,
     outline: &Outline,
     plot: &Plot,
     logs: &Logs,
 ) -> Result<Html, ViewError> {
-    let ids: Vec<SpanId> = plot.page().iter().map(|node| outline.ids[plot.nodes[*node].span]).collect();
-    let details = outline.details(&traces(request)?, &ids).await?;
+    let places: Vec<usize> = plot.page().iter().map(|node| plot.nodes[*node].span).collect();
+    let details = source.details(request, outline, &places).await?;
     Ok(html! {
         (pages(request, plot))
         (ruler(request, plot))
-        (rows(request, outline, plot, &details, logs))
+        (rows(request, source, outline, plot, &details, logs))
         @if logs.is_cut {
             p.banner.warn { "Only the " (grouped(logs.lines.len() as u64)) " most severe messages of this trace were read." }
         }
@@ -133,11 +133,15 @@ pub(super) async fn show(
     })
 }
 
-/// Renders the page of rows. `details` has the full spans for these rows.
-pub(super) fn rows(request: &RequestContext, outline: &Outline, plot: &Plot, details: &[Span], logs: &Logs) -> Html {
-    // A client and a server can report one call under the same span ID, so the key includes the service and the kind.
-    let keyed = details.iter().map(|span| ((span.span_id, span.service.as_str(), span.kind.word()), span));
-    let whole: HashMap<_, _> = keyed.collect();
+/// Renders the page of rows. `details` has the full spans for these rows, by their places in the outline.
+fn rows(
+    request: &RequestContext,
+    source: &Source,
+    outline: &Outline,
+    plot: &Plot,
+    details: &HashMap<usize, Span>,
+    logs: &Logs,
+) -> Html {
     let mut sections: HashMap<usize, Vec<Section>> = HashMap::new();
     for section in &plot.path {
         sections.entry(section.span).or_default().push(*section);
@@ -149,13 +153,12 @@ pub(super) fn rows(request: &RequestContext, outline: &Outline, plot: &Plot, det
         ol.waterfall {
             @for node in plot.page() {
                 @let place = plot.nodes[*node].span;
-                @let span = &outline.trace.spans[place];
                 @let own = sections.get(&place).map(Vec::as_slice).unwrap_or_default();
-                @let full = whole.get(&(outline.ids[place], span.service.as_str(), span.kind.word())).copied();
+                @let full = details.get(&place);
                 @let failures = full.map(lines::failures).unwrap_or_default();
                 @let lines = failures.iter().chain(messages.remove(&place).unwrap_or_default()).collect();
                 @let is_open = chosen == Some(outline.ids[place]);
-                (row(request, outline, plot, logs, Row { node: *node, path: own, full, lines, is_open }))
+                (row(request, source, outline, plot, logs, Row { node: *node, path: own, full, lines, is_open }))
             }
         }
     }
@@ -172,7 +175,7 @@ struct Row<'r> {
     is_open: bool,
 }
 
-fn row(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs, row: Row<'_>) -> Html {
+fn row(request: &RequestContext, source: &Source, outline: &Outline, plot: &Plot, logs: &Logs, row: Row<'_>) -> Html {
     let Row { node, path, full, lines, is_open } = row;
     let at = &plot.nodes[node];
     let span = &outline.trace.spans[at.span];
@@ -182,7 +185,7 @@ fn row(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs, ro
     let is_error = span.status == Status::Error;
     html! {
         li id={ "span-" (id) } class=(if is_error { "row error" } else { "row" }) {
-            @if at.children > 0 && plot.is_stored {
+            @if at.children > 0 {
                 a class={ "fold d" (at.depth.min(INDENTED_MAX)) } href=(folded(request, plot, span.span_id)) data-fold=(if is_closed { "closed" } else { "open" }) {
                     span aria-hidden="true" { (if is_closed { "▸" } else { "▾" }) }
                     span.sr { (if is_closed { "Show" } else { "Hide" }) " children of " (visible_plain(&span.name)) }
@@ -205,7 +208,7 @@ fn row(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs, ro
                     span.sr { (visible_plain(&title)) }
                 }
                 @match full {
-                    Some(full) => (detail::show(request, span, full, at, plot, logs)),
+                    Some(full) => (detail::show(request, source, span, full, at, plot, logs)),
                     None => p.note { "The details of this span are no longer available." },
                 }
             }
@@ -318,7 +321,6 @@ mod tests {
             start: 1_000,
             nanos: 100,
             zoom: (20, 40),
-            is_stored: true,
         };
         assert!(plot.is_zoomed());
         assert_eq!(clipped(&plot, 1_000, 1_100, 2.0), Some((0.0, WIDTH)));
