@@ -62,18 +62,18 @@ pub(super) async fn show(request: &RequestContext, source: &Source, outline: &Ou
             datalist #groups { @for name in ["service", "name", "kind", "status", "http.route", "http.method", "db.system", "host.name"] { option value=(name) {} } }
             button type="submit" { "Show" }
         }
-        @let table = ScrollTable::new("Statistics", "data").texts([visible(by)])
+        @let table = ScrollTable::new("Statistics", "data spans").texts([visible(by)])
             .numbers(["spans", "errors", "total", "self", "self, share", "average", "min", "max"]);
         (table.show(html! { @for (name, group) in groups.iter().take(GROUPS_MAX) { tr {
             th scope="row" { @if name.is_empty() { span.null { "not given" } } @else { (visible(name)) } }
-            td.n { (grouped(group.count)) }
-            td.n { (grouped(group.errors)) }
-            td.n { (format::nanos(group.sum)) }
-            td.n { (format::nanos(group.own)) }
-            td class={ "n h" (heat(group.own, total)) } { (format::percent(group.own, total)) }
-            td.n { (format::nanos(group.sum / group.count.max(1))) }
-            td.n { (format::nanos(group.least.unwrap_or_default())) }
-            td.n { (format::nanos(group.most)) }
+            td.n data-label="spans" { (grouped(group.count)) }
+            td.n data-label="errors" { (grouped(group.errors)) }
+            td.n data-label="total" { (format::nanos(group.sum)) }
+            td.n data-label="self" { (format::nanos(group.own)) }
+            td class={ "n h" (heat(group.own, total)) } data-label="share" { (format::percent(group.own, total)) }
+            td.n data-label="average" { (format::nanos(group.sum / group.count.max(1))) }
+            td.n data-label="min" { (format::nanos(group.least.unwrap_or_default())) }
+            td.n data-label="max" { (format::nanos(group.most)) }
         } } }))
     })
 }
