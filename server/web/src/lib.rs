@@ -10,6 +10,7 @@
 
 mod assets;
 pub mod cell;
+mod file_range;
 mod live;
 pub mod part;
 mod partial;
@@ -25,7 +26,7 @@ mod vendored;
 mod view;
 mod watch;
 
-pub use live::{Live, LiveRows, Rejected, Snapshot};
+pub use live::{Live, LiveRows, Rejected, Rejection, Snapshot};
 pub use query::{ResultSet, ViewError};
 pub use request::{RequestContext, Session};
 pub use site::Site;
@@ -41,6 +42,10 @@ use metlog_read::headers;
 pub fn router(site: Site) -> Router {
     let views = view::routes().into_iter().fold(Router::new(), |router, route| route.add_to(router));
     let views = views.route_layer(axum::middleware::from_fn(part::search::typed::write_out));
+    let views = match site.has_only_logs {
+        true => views.route_layer(axum::middleware::from_fn_with_state(site.clone(), file_range::complete)),
+        false => views,
+    };
     views.merge(assets::router()).layer(axum::middleware::map_response(headers::of_page)).with_state(site)
 }
 
