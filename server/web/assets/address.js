@@ -13,3 +13,13 @@ export const onServer = (path) => new URL(path.startsWith("/") ? SUB_PATH + path
 /** The server's own path of a URL: the reverse of `onServer`.
  * @param {string} address */
 export const pathOf = (address) => new URL(address).pathname.slice(SUB_PATH.length) || "/";
+
+/** Gives an address the time range that a click has chosen, with the way back to the page's own.
+ * @param {URL} address
+ * @param {number} from In ms since 1970.
+ * @param {number} to */
+export function narrow(address, from, to) {
+  address.searchParams.set("from", new Date(from).toISOString());
+  address.searchParams.set("to", new Date(to).toISOString());
+  address.searchParams.set("back-to", document.querySelector(".picker")?.getAttribute("data-back") ?? "");
+}

@@ -1,5 +1,5 @@
 // Charts over time: uPlot in the place of what the server has drawn, from the numbers that the server sent with it.
-import { onServer } from "./address.js";
+import { narrow, onServer } from "./address.js";
 import { create } from "./elements.js";
 import { cutPieces, hatchBars } from "./incomplete.js";
 import { onAxis, withUnit } from "./number.js";
@@ -151,8 +151,7 @@ function endOf({ times, bucket }, index) {
  * @param {number} index */
 function narrowed(link, data, index) {
   const address = onServer(link);
-  address.searchParams.set("from", new Date(Math.floor(data.times[index] * 1000)).toISOString());
-  address.searchParams.set("to", new Date(Math.ceil(endOf(data, index) * 1000)).toISOString());
+  narrow(address, Math.floor(data.times[index] * 1000), Math.ceil(endOf(data, index) * 1000));
   return address.href;
 }
 

@@ -1,5 +1,5 @@
 // What every view needs: times in the reader's zone, charts, the time range, light and dark, and loading again.
-import { onServer, pathOf } from "./address.js";
+import { narrow, onServer, pathOf } from "./address.js";
 import { calendar } from "./calendar.js";
 import { chart, markDeploys } from "./chart.js";
 import { create } from "./elements.js";
@@ -14,9 +14,7 @@ import { localise, offerAges, rememberZone } from "./time.js";
 /** Goes to the same view with another time range, given in seconds. */
 function choose(from, to) {
   const address = new URL(location.href);
-  const iso = (seconds) => new Date(Math.round(seconds * 1000)).toISOString();
-  address.searchParams.set("from", iso(from));
-  address.searchParams.set("to", iso(to));
+  narrow(address, Math.round(from * 1000), Math.round(to * 1000));
   address.searchParams.delete(document.querySelector(".picker").getAttribute("data-paging") ?? "");
   // As a link, so that a dashboard's editor can take its unsaved panels along.
   document.body.appendChild(create("a", { href: address.href, hidden: true })).click();
