@@ -9,6 +9,7 @@ use std::ops::Range;
 
 pub use crate::expression::FieldTest;
 pub use crate::field_test::BY_NAME;
+pub use crate::field_value::{VALUE_BY_NAME, keys_by_name, value_sql, values_by_name};
 pub use crate::field_values::{FUNCTION, is_label, matching};
 
 impl FieldTest {

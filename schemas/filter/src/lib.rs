@@ -37,6 +37,7 @@ mod expression;
 pub mod extract;
 mod extraction;
 mod field_test;
+mod field_value;
 mod field_values;
 pub mod fields;
 pub mod help;

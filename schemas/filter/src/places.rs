@@ -1,6 +1,6 @@
 //! Resolves a name that a person typed to its *places*: the columns and fields in which rows hold the value. A chart
-//! measures and groups by the first place that a row has. A search compares all fields of a
-//! [short name](crate::short_name) instead.
+//! measures the first place that a row has. To group a row that has none of them, it takes another field of the
+//! [short name](crate::short_name), all of which a search compares.
 //!
 //! | name | in messages | in spans |
 //! |---|---|---|
@@ -77,6 +77,11 @@ pub fn exists(table: Table, place: &str, known: &[String]) -> bool {
 /// Returns the key of a field that is named with its prefix: `user` for `fields.user` and for `field.user`.
 pub fn key_of(table: Table, name: &str) -> Option<String> {
     short_name::in_column(table, name).map(str::to_owned).or_else(|| resolved(table, name)?.key)
+}
+
+/// Returns the place that stands for all fields of a short name: `field.user` for `user`, and for `field.user` itself.
+pub fn by_short_name(table: Table, name: &str) -> Option<String> {
+    short_name::column(table, short_name::in_column(table, name).unwrap_or(name))
 }
 
 /// Returns true if any of the `known` fields has this short name.
