@@ -42,8 +42,9 @@ export class Server {
   }
 
   /** Starts it with these flags, and with more lines at the end of its configuration. */
-  static async startWith(binary, flags, settings, { hasReceivers = true } = {}) {
+  static async startWith(binary, flags, settings, { hasReceivers = true, environment = {} } = {}) {
     const server = new Server();
+    server.environment = environment;
     server.binary = binary;
     server.folder = mkdtempSync(join(tmpdir(), "metlog-page-"));
     server.reports = join(server.folder, "reports");
@@ -59,7 +60,7 @@ export class Server {
 
   /** Starts the process, and learns its addresses. */
   async run() {
-    this.process = launch(this.binary, this.arguments, { cwd: this.folder, stdio: ["ignore", "pipe", "inherit"] });
+    this.process = launch(this.binary, this.arguments, { cwd: this.folder, env: { ...process.env, ...this.environment }, stdio: ["ignore", "pipe", "inherit"] });
     let text = "";
     this.process.stdout.on("data", (more) => { text += more; });
     await this.until("the server is up", () => /web UI +(http\S+)/.test(text));
