@@ -74,7 +74,7 @@ pub use journal::dump::decode;
 pub use kubernetes::node as kubernetes_node;
 pub use live::{Live, LiveEvent, LiveRows};
 pub use metlog_model::hot::{ColdSegment, HotRows};
-pub use pipeline::Rejected;
+pub use pipeline::{Rejected, Rejection};
 pub use recovery::{
     Redelivered, former_hostnames, last_segment, last_used, lock as lock_data, note_hostname, redeliver,
 };
@@ -270,6 +270,16 @@ impl Listener {
     /// A bounded sample of rejected input, newest first.
     pub fn rejected(&self) -> Vec<Rejected> {
         self.inner.pipeline.counters.rejected()
+    }
+
+    /// The input that was rejected within the last day, by its sender's address and its reason.
+    pub fn rejections(&self) -> Vec<Rejection> {
+        self.inner.pipeline.counters.rejections.recent(clock::wall())
+    }
+
+    /// True once a datagram without a sequence number has arrived, whose sender's losses would go unseen.
+    pub fn has_unnumbered_senders(&self) -> bool {
+        self.inner.pipeline.counters.has_unnumbered_senders.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     /// The sinks that have not received everything that is sealed.

@@ -1,12 +1,12 @@
 //! Dates the ledger's losses, so that they stop counting as [recent](metlog_model::losses), and keeps the dates in
-//! `losses.json`.
+//! `losses.json`, with the senders of recently rejected input.
 //!
 //! A loss is dated when its total is seen to have grown. Whatever the file lacks, because of a kill or because an
 //! earlier release wrote none, is therefore dated at the next start: too late rather than never.
 use crate::clock;
 use crate::intake::remote_write::ActiveSeries;
 use crate::ledger::Ledger;
-use crate::pipeline::Pipeline;
+use crate::pipeline::{Pipeline, Rejection};
 use metlog_model::losses::{Kind, Run, is_recent};
 use metlog_model::time::MINUTE;
 use metlog_runtime::atomic_file;
@@ -58,6 +58,8 @@ struct Record {
     no_room_cause: String,
     /// True if the process that wrote the file had senders whose losses go unseen while the listener is down.
     has_unnumbered_senders: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    rejections: Vec<Rejection>,
 }
 
 /// How the total of one kind of loss has grown.
@@ -100,6 +102,7 @@ impl Losses {
         // Earlier releases kept the kernel's drops only in this file.
         let journaled = pipeline.counters.totals().dropped_by_kernel;
         pipeline.ingest.count_kernel_drops(total(Kind::DroppedByKernel).saturating_sub(journaled));
+        pipeline.counters.rejections.restore(&record.rejections);
         Losses {
             pipeline,
             prometheus,
@@ -154,7 +157,8 @@ impl Losses {
         let mut file = self.file.lock();
         file.looked_at = Some(Instant::now());
         self.dated_ledger();
-        let record = self.seen.lock().record.clone();
+        let rejections = self.pipeline.counters.rejections.recent(clock::wall());
+        let record = Record { rejections, ..self.seen.lock().record.clone() };
         if record == file.record {
             return;
         }

@@ -4,7 +4,7 @@ use futures::stream::{self, BoxStream};
 use metlog_listener::config::Config;
 use metlog_listener::{Listener, LiveEvent};
 use metlog_model::status::SenderRow;
-use metlog_web::{Live, LiveRows, Rejected, Snapshot};
+use metlog_web::{Live, LiveRows, Rejected, Rejection, Snapshot};
 use std::sync::Arc;
 
 /// Returns the interface through which the web UI reads a listener's state and live rows.
@@ -23,6 +23,7 @@ struct LiveListener {
 impl Live for LiveListener {
     fn snapshot(&self) -> Snapshot {
         let health = self.listener.health();
+        let rejection = |metlog_listener::Rejection { address, reason, run }| Rejection { address, reason, run };
         Snapshot {
             ok: health.ok,
             problems: health.problems,
@@ -34,6 +35,8 @@ impl Live for LiveListener {
             requires_signature: self.requires_signature,
             kernel_drops: self.listener.kernel_drops(),
             series: self.listener.series(),
+            rejections: self.listener.rejections().into_iter().map(rejection).collect(),
+            has_unnumbered_senders: self.listener.has_unnumbered_senders(),
         }
     }
 

@@ -220,6 +220,9 @@ pub(crate) struct MeshOptions {
     /// UDP and TCP address for answering probes, instead of `mesh.listen`.
     #[arg(long, value_name = "ADDR")]
     pub listen: Option<SocketAddr>,
+    /// UDP address for gossip, instead of `mesh.gossip`.
+    #[arg(long, value_name = "ADDR")]
+    pub gossip: Option<SocketAddr>,
     /// A peer, instead of `mesh.peers`; may be repeated.
     #[arg(long = "peer", value_name = "PEER")]
     pub peers: Vec<String>,

@@ -1,6 +1,7 @@
 //! Counts the input that was received, rejected, or dropped by the listener or by the kernel.
 use super::activity::Activity;
 use super::lock::{Rank, Ranked};
+use super::rejections::Rejections;
 use super::rejects::{Rejected, Rejects};
 use crate::clock::Clock;
 use crate::ledger::Totals;
@@ -26,6 +27,7 @@ pub(crate) struct Counters {
     /// True once a datagram without a sequence number has arrived at a socket that closes with this process.
     pub has_unnumbered_senders: AtomicBool,
     pub(super) rejects: Rejects,
+    pub rejections: Rejections,
     kernel: Mutex<KernelDrops>,
     pub activity: Activity,
     clock: Arc<dyn Clock>,
@@ -57,6 +59,7 @@ impl Counters {
             has_news: AtomicBool::new(false),
             has_unnumbered_senders: AtomicBool::new(false),
             rejects: Rejects::default(),
+            rejections: Rejections::default(),
             kernel: Mutex::default(),
             activity: Activity::default(),
             clock,

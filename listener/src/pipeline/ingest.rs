@@ -437,7 +437,9 @@ impl Ingest {
     fn count_rejected(&self, rejected: &[(&'static str, u64)], source: Source, shown: &[u8], unrecorded: &mut Totals) {
         for (reason, messages) in rejected {
             unrecorded.reject(reason, *messages);
-            self.counters.rejects.note(reason, source, shown, self.active.clock.now().wall);
+            let now = self.active.clock.now().wall;
+            self.counters.rejections.count(reason, source, *messages, now);
+            self.counters.rejects.note(reason, source, shown, now);
         }
     }
 

@@ -3,8 +3,9 @@
 //! The server implements [`Live`], so that this crate does not depend on the listener's crate.
 use arrow::array::RecordBatch;
 use futures::stream::BoxStream;
-use metlog_model::status::{JournalRow, Ledger, SenderRow, SinkRow};
+use metlog_model::status::{JournalRow, Ledger, Run, SenderRow, SinkRow};
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 
 /// A running listener, as the UI sees it. Each call must return within a few milliseconds.
 pub trait Live: Send + Sync {
@@ -66,6 +67,42 @@ pub struct Snapshot {
     pub kernel_drops: BTreeMap<String, u64>,
     /// The number of known metric series.
     pub series: u64,
+    /// The input that was rejected within the last day.
+    pub rejections: Vec<Rejection>,
+    /// True if datagrams without sequence numbers have arrived.
+    pub has_unnumbered_senders: bool,
+}
+
+impl Snapshot {
+    /// Returns the host and port at which clients reach the socket named `key`, such as `statsd`. `host` stands in for
+    /// a wildcard. Returns `None` if the socket is disabled or is only a Unix socket.
+    pub(crate) fn address(&self, key: &str, host: &str) -> Option<(String, u16)> {
+        let mut bound = self.addresses.iter().filter(|(name, _)| name == key);
+        let bound: SocketAddr = bound.find_map(|(_, address)| address.parse().ok())?;
+        let host = match bound {
+            _ if bound.ip().is_unspecified() => host.to_owned(),
+            SocketAddr::V4(bound) => bound.ip().to_string(),
+            SocketAddr::V6(bound) => format!("[{}]", bound.ip()),
+        };
+        Some((host, bound.port()))
+    }
+
+    /// Returns a command for bash that sends `line` to statsd's [address](Snapshot::address).
+    pub(crate) fn statsd_command(&self, line: &str, host: &str) -> Option<String> {
+        let (host, port) = self.address("statsd", host)?;
+        Some(format!("echo \"{line}\" > /dev/udp/{}/{port}", host.trim_matches(['[', ']'])))
+    }
+}
+
+/// The messages from one address that the listener rejected for one reason.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Rejection {
+    /// The sender's address, if it is known.
+    pub address: Option<IpAddr>,
+    /// The reason, as named in [`Snapshot::ledger`].
+    pub reason: String,
+    /// How many messages were rejected, and when the last one was.
+    pub run: Run,
 }
 
 /// A sample of input that the listener rejected.

@@ -54,6 +54,12 @@ impl Mesh {
         kafka: &kafka::Config,
     ) -> Result<Mesh, Failure> {
         let failed = |what: &str, error: &dyn std::fmt::Display| Failure::failed(format!("{what}: {error}"));
+        let cannot_listen = |key: &str, address: SocketAddr, why: &dyn std::fmt::Display| {
+            Failure::failed(format!(
+                "mesh.{key}: cannot listen on {address}: {why}; choose another address in `mesh.{key}`, or with \
+                 `metlog mesh --{key} ADDR`"
+            ))
+        };
         let publisher = Publisher::start(kafka, &config.name)?;
         let client = client(config, to, key, publisher.as_ref()).map_err(|error| failed("mesh.to", &error))?;
         let mut own = Identity {
@@ -67,10 +73,13 @@ impl Mesh {
             Agent::bind(Config { own: own.clone(), listen: config.listen, probing: config.probing.clone() }).await;
         let agent = agent.map_err(|error| match error.kind() {
             ErrorKind::PermissionDenied => not_bound("mesh.listen", "", Protocol::Tcp, config.listen, &error),
-            _ => failed(&format!("mesh.listen: cannot listen on {}", config.listen), &error),
+            _ => cannot_listen("listen", config.listen, &error),
         })?;
         own.address = advertised(config, agent.address().port()).map_err(|error| failed("mesh.advertise", &error))?;
-        let discovery = discovery(config, &own).await.map_err(|error| failed("mesh.peers", &error))?;
+        let discovery = discovery(config, &own).await.map_err(|error| match &error {
+            DiscoveryError::Gossip { address, why } => cannot_listen("gossip", *address, why),
+            DiscoveryError::Address(_) => failed("mesh.peers", &error),
+        })?;
         let (stop, stopped) = oneshot::channel::<()>();
         let address = agent.address();
         tracing::info!("mesh: {} responds at {address}, and is reached at {}", own.name, own.address);

@@ -27,6 +27,9 @@ pub(crate) fn run(options: &MeshOptions) -> Result<(), Failure> {
     if let Some(listen) = options.listen {
         mesh.listen = listen;
     }
+    if let Some(gossip) = options.gossip {
+        mesh.gossip = gossip;
+    }
     if !options.peers.is_empty() {
         mesh.peers.clone_from(&options.peers);
     }

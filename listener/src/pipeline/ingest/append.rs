@@ -19,6 +19,7 @@ use crate::pipeline::active::Slot;
 use crate::pipeline::lock::Guard;
 use crate::retries::{DUPLICATE, Digest, Note};
 use metlog_formats::Decoded;
+use std::net::SocketAddr;
 
 impl Ingest {
     /// Appends the slot's record, and further records for the messages that rules moved to another format.
@@ -156,7 +157,7 @@ impl Ingest {
             ordered.senders.requests.insert(record_digest, short_request_digest, received_at, position);
         }
         let accepted_before = slot.decoded.counts.facts;
-        self.apply_record(slot, ordered);
+        self.apply_record(slot, ordered, received_at);
         // Forget a request of which nothing was accepted, so that a retry gets the same response.
         if let Some(record_digest) = record_digest
             && slot.decoded.counts.facts == accepted_before
@@ -176,11 +177,21 @@ impl Ingest {
     ///    statsd window. The caller has locked that state, `ordered`, in journal order.
     /// 2. *Decode* builds the rows. The lock is released, so that workers decode in parallel.
     /// 3. *Settle* takes the lock again, and adds any statsd values that decoding found to the open window.
-    fn apply_record(&self, slot: &mut Slot, mut ordered: Guard<'_, Ordered>) {
-        let Slot { builder, decoded, scratch, items, window, .. } = slot;
+    fn apply_record(&self, slot: &mut Slot, mut ordered: Guard<'_, Ordered>, received_at: i64) {
+        let Slot { builder, decoded, scratch, items, window, sources, .. } = slot;
         let Some(record) = builder.record() else { return };
-        // If the response reports on each item of the request, attribute the counts to an item after each datagram.
-        let mut observe = |index, decoded: &Decoded| {
+        let rejections = &self.counters.rejections;
+        let mut counted = decoded.counts.rejected.clone();
+        // After each datagram, attribute the counts to its sender, and to its item if the response reports on each.
+        let mut observe = |index: usize, decoded: &Decoded| {
+            if decoded.counts.rejected != counted {
+                rejections.count_growth(
+                    &decoded.counts,
+                    &mut counted,
+                    sources.get(index).copied().flatten(),
+                    received_at,
+                );
+            }
             if let Some(items) = items.as_mut() {
                 items.observe(index, decoded);
             }
@@ -197,6 +208,12 @@ impl Ingest {
             let mut ordered = self.active.ordered.lock();
             let values_before = ordered.aggregator.open_values();
             ordered::settle(&record, &mut ordered, decoded);
+            if decoded.counts.rejected != counted {
+                // These values no longer tell their datagram, so their sender is known only if the record has just one.
+                let is_only = |first: &SocketAddr| sources.iter().all(|it| it.is_some_and(|it| it.ip() == first.ip()));
+                let source = sources.first().copied().flatten().filter(is_only);
+                rejections.count_growth(&decoded.counts, &mut counted, source, received_at);
+            }
             if window.is_none() {
                 *window = ordered.aggregator.window_if_grown(values_before);
             }

@@ -2,15 +2,17 @@
 //! shows a number, or the reason for having none.
 use super::matrix::{Cell, Grade, Matrix, Measure, Measured};
 use super::pattern::patterns;
+use super::probers::{self, Probers};
 use super::queries::{self, LEVELS, level, selection};
-use super::{PAIR, PATH};
+use super::{PAIR, PATH, silence};
 use crate::part::block;
 use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Html, html};
-use metlog_reports::number::{rate, with_unit};
+use metlog_reports::number::{rate, span, with_unit};
+use metlog_reports::range::Range;
 
 /// The most groups in a map, so that adjacent cells stay readable.
 const GROUPS_MAX: usize = 64;
@@ -41,36 +43,48 @@ pub(super) fn form(request: &RequestContext) -> Html {
     }
 }
 
-/// Renders the heat map, with the recognized patterns above and a legend below.
+/// Renders the heat map, with the silent probers and a headline above, and a legend below.
 pub(super) async fn part(request: RequestContext) -> Result<Html, ViewError> {
-    let (by, plural, group) = level(&request);
     let measure = Measure::from_name(request.get("show").unwrap_or_default());
-    let (_, title, unit) = measure.named();
-    let rows = request.query(&queries::heat_map(&request, group, measure)).await?;
-    if rows.is_empty() {
-        return Ok(block::empty(
-            "No node has measured anything in this time range.",
-            "Start `metlog mesh` on each node, or `metlog up` with a [mesh] section.",
-        ));
+    let (measured, probers) = tokio::try_join!(read(&request, &request.range, measure), Probers::read(&request))?;
+    let silent = silence::notice(&probers.silent, silence::NAMED_MAX, &html! {});
+    let Some(patience) = measured.iter().map(Measured::patience).max() else {
+        let advice = "Start `metlog mesh` on each node, or `metlog up` with a [mesh] section.";
+        return Ok(html! { (silent) (block::empty("No node has measured anything in this time range.", advice)) });
+    };
+
+    // The map averages the whole range, in which a fault stays red long after its end. The headline must not.
+    let end = probers::end(&request);
+    let start = request.range.start.max(end - patience);
+    let matrix = Matrix::new(&measured, end);
+    let latest = Matrix::new(&read(&request, &Range::from_instants(start, end), measure).await?, end);
+
+    let (by, plural, _) = level(&request);
+    let is_node = |name: &str| by != "zone" && probers.nodes.contains(name);
+    let mut headline = patterns(&latest, measure, by, |name| by == "node" || is_node(name));
+    if probers.silent.is_empty() && latest.is_green(measure) {
+        let sentence = if matrix.is_green(measure) { "All green." } else { "Green at the end, but not throughout." };
+        headline.push(sentence.to_owned());
     }
-    let measured: Vec<Measured> = rows
-        .rows()
-        .map(|row| Measured {
-            source: row["source"].text(),
-            target: row["target"].text(),
-            value: row["value"].number(),
-            last: row["last"].time().unwrap_or_default(),
-            interval: (row["interval"].number().unwrap_or_default() * 1e6) as i64,
-        })
-        .collect();
-    let matrix = Matrix::new(&measured, request.range.end);
+
+    let plural = if matrix.names.iter().all(|name| is_node(name)) { "nodes" } else { plural };
+    let (_, title, unit) = measure.named();
     let caption = format!("{title} between {plural} ({unit})");
     Ok(html! {
-        @for pattern in patterns(&matrix, measure, by) { p.banner { (visible(&pattern)) } }
+        (silent)
+        @for sentence in &headline { p.banner { (visible(sentence)) } }
+        @if !headline.is_empty() {
+            p.note { "As of the time range's last " (span((end - start) as f64 / 1e6)) ". The map covers the whole range." }
+        }
         @if matrix.names.len() > GROUPS_MAX { p.banner.warn { "Showing " (GROUPS_MAX) " of " (matrix.names.len()) " " (plural) ". Group by a coarser level, then select a cell." } }
         (table(&request, &matrix, measure, &caption))
         (legend(measure))
     })
+}
+
+async fn read(request: &RequestContext, range: &Range, measure: Measure) -> Result<Vec<Measured>, ViewError> {
+    let (.., group) = level(request);
+    request.query(&queries::heat_map(request, range, group, measure)).await?.parse()
 }
 
 fn table(request: &RequestContext, matrix: &Matrix, measure: Measure, caption: &str) -> Html {
@@ -108,7 +122,7 @@ fn drawn(request: &RequestContext, (source, target): (&String, &String), cell: C
         }
         Cell::NoData => ("nodata", "no data"),
         Cell::NotProbed => ("unprobed", "not probed"),
-        Cell::Leaving => ("leaving", "leaving the mesh: no longer probed"),
+        Cell::NoLongerProbed => ("leaving", "no longer probed"),
     };
     let tip = format!("from {source} to {target}: {words}");
     html! { td class=(class) title=(tip) { span.sr { (words) } } }
@@ -122,9 +136,9 @@ fn legend(measure: Measure) -> Html {
             li { span.key.good {} "below " (warn) " " (unit) }
             li { span.key.warn {} "at least " (warn) " " (unit) }
             li { span.key.bad {} "at least " (bad) " " (unit) }
-            li { span.key.nodata {} "no data: the source is not reporting" }
+            li { span.key.nodata {} "no data: the source has no recent results" }
             li { span.key.unprobed {} "not in the probe plan" }
-            li { span.key.leaving {} "leaving the mesh: no longer probed" }
+            li { span.key.leaving {} "no longer probed" }
         }
     }
 }

@@ -2,8 +2,9 @@
 //! target, each of which is a zone, a rack or a node.
 //!
 //! The source sends probes (test packets) to the target, and reports the results at a fixed interval. A cell without a
-//! value gives the reason: the source has stopped reporting, the source does not probe this target, or the target is
-//! leaving the mesh.
+//! value gives the reason: the source has stopped reporting, or it does not probe this target, or it no longer does.
+use super::probers::patience;
+use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The quantity that the heat map shows.
@@ -70,26 +71,42 @@ pub(super) enum Cell {
     NoData,
     /// The source is reporting, but does not probe this target.
     NotProbed,
-    /// The target is no longer probed, because it told the other nodes that it is leaving, or they have all lost
-    /// contact with it.
-    Leaving,
+    /// The source is reporting, but no longer probes this target, which has probably left the mesh.
+    NoLongerProbed,
+}
+
+impl Cell {
+    /// Returns true if the cell has a value, or should have one.
+    pub(super) fn is_probed(self) -> bool {
+        matches!(self, Cell::Value(_) | Cell::NoData)
+    }
+
+    pub(super) fn grade(self, measure: Measure) -> Option<Grade> {
+        match self {
+            Cell::Value(value) => Some(measure.grade(value)),
+            _ => None,
+        }
+    }
 }
 
 /// The measurement between a source group and a target group.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Deserialize)]
 pub(super) struct Measured {
     pub(super) source: String,
     pub(super) target: String,
     pub(super) value: Option<f64>,
-    /// When the pair was last probed, in µs since 1970 UTC.
-    pub(super) last: i64,
-    /// The interval at which the pair's measurements are reported, in µs.
-    pub(super) interval: i64,
+    /// When the source last probed the target, in µs since 1970 UTC. `None` if only its replies were measured.
+    pub(super) last: Option<i64>,
+    /// The interval at which the pair's measurements are reported, in seconds.
+    pub(super) interval: Option<f64>,
 }
 
-/// A zone, rack or node counts as silent once its last report is this many intervals older than the newest report in
-/// the map.
-const SILENT_INTERVALS: i64 = 4;
+impl Measured {
+    /// Returns the µs after which the pair's next measurement is overdue.
+    pub(super) fn patience(&self) -> i64 {
+        patience(self.interval.unwrap_or_default())
+    }
+}
 
 /// The heat map's cells, with the same groups as rows and as columns.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -100,50 +117,49 @@ pub(super) struct Matrix {
 }
 
 impl Matrix {
-    /// Builds the cells from measurements up to `end`, which is in µs since 1970 UTC.
+    /// Builds the cells as of `end`, in µs since 1970 UTC. Only a pair that is still measured then has a value.
     pub(super) fn new(measured: &[Measured], end: i64) -> Matrix {
         let names: BTreeSet<&str> =
             measured.iter().flat_map(|pair| [pair.source.as_str(), pair.target.as_str()]).collect();
-        let interval = measured.iter().map(|pair| pair.interval).max().unwrap_or_default();
-        let newest = measured.iter().map(|pair| pair.last).max().unwrap_or_default().min(end);
-        let is_recent = |last: i64| newest - last < SILENT_INTERVALS * interval.max(1);
-        // Finds the time of the last probe for each source, or for each target. Probes within a zone or rack count only
-        // if that group probes no other.
-        let is_within = |pair: &Measured| pair.source == pair.target;
-        let outgoing = BTreeSet::from_iter(measured.iter().filter(|pair| !is_within(pair)).map(|pair| &pair.source));
-        let last_of = |of: fn(&Measured) -> &str| {
-            let mut last: BTreeMap<&str, i64> = BTreeMap::new();
-            for pair in measured.iter().filter(|pair| !is_within(pair) || !outgoing.contains(&pair.source)) {
-                let known = last.entry(of(pair)).or_insert(i64::MIN);
-                *known = pair.last.max(*known);
-            }
-            last
-        };
-        let reported = last_of(|pair| &pair.source);
-        let probed = last_of(|pair| &pair.target);
         let by_pair: BTreeMap<(&str, &str), &Measured> =
             measured.iter().map(|pair| ((pair.source.as_str(), pair.target.as_str()), pair)).collect();
+        let is_current = |pair: &Measured| pair.last.is_some_and(|last| end - last < pair.patience());
+        let current = measured.iter().filter(|pair| is_current(pair));
+        let reporting: BTreeSet<&str> = current.map(|pair| pair.source.as_str()).collect();
+
         let cell = |source: &str, target: &str| {
-            let is_silent = reported.get(source).is_none_or(|last| !is_recent(*last));
-            let is_left = probed.get(target).is_some_and(|last| !is_recent(*last));
+            // The target's probes also measure this direction, by the source's replies.
+            let is_replying = by_pair.get(&(target, source)).is_some_and(|back| is_current(back));
             match by_pair.get(&(source, target)) {
-                _ if is_left && source != target => Cell::Leaving,
-                _ if is_silent => Cell::NoData,
-                Some(pair) => pair.value.map_or(Cell::NoData, Cell::Value),
+                _ if !reporting.contains(source) => Cell::NoData,
+                Some(pair) if is_current(pair) || (pair.last.is_none() && is_replying) => {
+                    pair.value.map_or(Cell::NoData, Cell::Value)
+                }
+                Some(_) => Cell::NoLongerProbed,
                 None => Cell::NotProbed,
             }
         };
         let cells = names.iter().map(|source| names.iter().map(|target| cell(source, target)).collect()).collect();
         Matrix { names: names.iter().map(|name| (*name).to_owned()).collect(), cells }
     }
+
+    /// Returns true if there are values, all of them are good, and none is missing.
+    pub(super) fn is_green(&self, measure: Measure) -> bool {
+        let cells = self.cells.iter().flatten();
+        let mut probed = cells.filter(|cell| cell.is_probed()).peekable();
+        probed.peek().is_some() && probed.all(|cell| cell.grade(measure) == Some(Grade::Good))
+    }
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
+    use metlog_model::time::SECOND;
 
-    pub(in super::super) fn measured(source: &str, target: &str, value: f64, last: i64) -> Measured {
-        Measured { source: source.into(), target: target.into(), value: Some(value), last, interval: 10 }
+    /// A pair with an interval of 10 s, which was last probed in this second.
+    fn measured(source: &str, target: &str, value: f64, last: i64) -> Measured {
+        let last = Some(last * SECOND);
+        Measured { source: source.into(), target: target.into(), value: Some(value), last, interval: Some(10.0) }
     }
 
     #[test]
@@ -156,23 +172,28 @@ pub(super) mod tests {
             measured("c", "a", 0.0, 900),
             measured("a", "d", 0.0, 900),
             measured("d", "a", 0.0, 900),
-            measured("e", "c", 1.0, 1_000),
-            measured("c", "e", 1.0, 1_000 - 39),
+            measured("e", "c", 1.0, 1_000 - 39),
         ];
-        let matrix = Matrix::new(&pairs, 2_000);
+        let matrix = Matrix::new(&pairs, 1_010 * SECOND);
         assert_eq!(matrix.names, ["a", "b", "c", "d", "e"]);
         let n = Cell::NotProbed;
         let v = Cell::Value;
-        let l = Cell::Leaving;
-        assert_eq!(matrix.cells[0], [n, v(0.5), v(100.0), l, n]);
-        assert_eq!(matrix.cells[3], [Cell::NoData, Cell::NoData, Cell::NoData, Cell::NoData, Cell::NoData]);
+        assert_eq!(matrix.cells[0], [n, v(0.5), v(100.0), Cell::NoLongerProbed, n]);
+        assert_eq!(matrix.cells[2], [Cell::NoData; 5]);
+        assert_eq!(matrix.cells[3], [Cell::NoData; 5]);
         assert_eq!(matrix.cells[4][2], v(1.0));
         assert_eq!(Matrix::new(&[], 0), Matrix::default());
     }
 
     #[test]
+    fn silence_is_measured_from_the_end() {
+        let pairs = [measured("a", "b", 0.0, 1_000), measured("b", "a", 0.0, 1_000)];
+        assert_eq!(Matrix::new(&pairs, 1_420 * SECOND).cells, [[Cell::NoData; 2]; 2]);
+    }
+
+    #[test]
     fn zones_that_probe_only_within_themselves_show_their_values() {
-        let matrix = Matrix::new(&[measured("a", "a", 0.5, 1_000), measured("b", "b", 2.0, 995)], 2_000);
+        let matrix = Matrix::new(&[measured("a", "a", 0.5, 1_000), measured("b", "b", 2.0, 995)], 1_010 * SECOND);
         assert_eq!(matrix.cells, [[Cell::Value(0.5), Cell::NotProbed], [Cell::NotProbed, Cell::Value(2.0)]]);
     }
 

@@ -7,6 +7,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `matrix`, `pattern`, `heat` | compute the heat map's cells, recognize patterns, and draw the map |
+//! | `probers`, `silence` | find and name the probers that have stopped reporting |
 //! | `verdicts` | the timeline of faults |
 //! | `pair` | the page for two nodes |
 //! | `members` | nodes that joined or left |
@@ -18,7 +19,9 @@ mod matrix;
 mod members;
 mod pair;
 mod pattern;
+mod probers;
 mod queries;
+pub(super) mod silence;
 mod verdicts;
 
 use crate::request::RequestContext;

@@ -12,7 +12,7 @@
 //! d   . . X .
 //! ```
 //!
-//! Here `c` reports nothing, and the others cannot reach `c`. The result is "White row and red column": `c` is down.
+//! Here `c` reports nothing, and the others cannot reach `c`. So `c` is down.
 use super::matrix::{Cell, Grade, Matrix, Measure};
 
 /// The fraction of the probed cells that must agree for a row, a column or the whole map to count as bad, good or
@@ -22,62 +22,59 @@ const MOST: f64 = 0.8;
 /// A map with fewer groups (zones, racks or nodes) is too small to show a pattern.
 const GROUPS_MIN: usize = 3;
 
-/// Describes a map's patterns, with one sentence each. A fully healthy map gets a sentence too.
-pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<String> {
-    let count = matrix.names.len();
-    if count < GROUPS_MIN {
-        return Vec::new();
-    }
-    let is_bad = |cell: Cell| matches!(cell, Cell::Value(value) if measure.grade(value) == Grade::Bad);
-    let is_white = |cell: Cell| cell == Cell::NoData;
+/// Describes a map's faults, with one sentence each. `level` says what the groups are, unless `is_node` knows better:
+/// a node without a rack is a group of its own.
+pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str, is_node: impl Fn(&str) -> bool) -> Vec<String> {
+    let is_bad = |cell: Cell| cell.grade(measure) == Some(Grade::Bad);
+    let is_good = |cell: Cell| cell.grade(measure) == Some(Grade::Good);
     // Only loss is described by direction, because a round-trip time covers both directions.
     let [symptom, outbound, inbound] = match measure {
-        Measure::Loss => ["packet loss", "outbound packet loss", "inbound packet loss"],
-        Measure::Median | Measure::P99 => ["high latency"; 3],
+        Measure::Loss => ["Packet loss", "Outbound packet loss", "Inbound packet loss"],
+        Measure::Median | Measure::P99 => ["High latency"; 3],
     };
-    let others = |at: usize| (0..count).filter(move |other| *other != at);
+
+    // The probes that a dead group loses say nothing about their senders, so only reporting groups are compared.
+    let (silent, reporting): (Vec<usize>, Vec<usize>) =
+        (0..matrix.names.len()).partition(|at| matrix.cells[*at].iter().all(|cell| *cell == Cell::NoData));
+    let others = |at: usize| reporting.iter().copied().filter(move |other| *other != at);
     let row_of = |at: usize| Vec::from_iter(others(at).map(|other| matrix.cells[at][other]));
-    let mut found = Vec::new();
-    for (at, name) in matrix.names.iter().enumerate() {
-        let row = row_of(at);
-        let column = Vec::from_iter(others(at).map(|other| matrix.cells[other][at]));
-        if share(&row, is_white) >= MOST && share(&column, is_bad) >= MOST {
-            found.push(format!("White row and red column: {level} {name} is down."));
-        } else if share(&row, is_white) >= MOST && !row.is_empty() {
-            found.push(format!("White row: {level} {name} is not reporting."));
-        } else if share(&row, is_bad) >= MOST && share(&column, is_bad) >= MOST {
-            found.push(format!(
-                "Red cross: {symptom} in both directions at {level} {name}. Check its switches and uplinks."
-            ));
-        } else if share(&row, is_bad) >= MOST {
-            found.push(format!("Red row: {outbound} from {level} {name}."));
-        } else if share(&column, is_bad) >= MOST {
-            found.push(format!("Red column: {inbound} to {level} {name}."));
-        }
+    let column_of = |at: usize| Vec::from_iter(others(at).map(|other| matrix.cells[other][at]));
+
+    // Silent nodes are named above the map already.
+    let down = silent.into_iter().filter(|at| !is_node(&matrix.names[*at]) && share(&column_of(*at), is_bad) >= MOST);
+    let mut found = Vec::from_iter(down.map(|at| format!("All of {level} {} is down.", matrix.names[at])));
+    if reporting.len() < GROUPS_MIN {
+        return found;
     }
-    let own = Vec::from_iter((0..count).map(|at| matrix.cells[at][at]));
-    let other = Vec::from_iter((0..count).flat_map(row_of));
-    let is_good = |cell: Cell| matches!(cell, Cell::Value(value) if measure.grade(value) == Grade::Good);
-    if share(&other, is_bad) >= MOST {
-        // Every group also forms a red cross, but a single sentence is clearer than one per group.
-        found = match share(&own, is_good) >= MOST {
-            true => vec![format!(
-                "Green diagonal, red elsewhere: {symptom} between {level}s but not within them. Check the spine."
-            )],
-            false => vec!["Red everywhere.".to_owned()],
-        };
+
+    let between = Vec::from_iter(reporting.iter().copied().flat_map(row_of));
+    if share(&between, is_bad) >= MOST {
+        // Every group has a red row and column then, but a single sentence is clearer than one per group.
+        let own = Vec::from_iter(reporting.iter().map(|at| matrix.cells[*at][*at]));
+        found.push(match share(&own, is_good) >= MOST {
+            true => format!("{symptom} between {level}s but not within them. Check the spine."),
+            false => format!("{symptom} everywhere."),
+        });
+        return found;
     }
-    let mut known = matrix.cells.iter().flatten().copied().filter(|cell| matches!(cell, Cell::Value(_))).peekable();
-    if found.is_empty() && known.peek().is_some() && known.all(is_good) {
-        found.push("All green.".to_owned());
+
+    for &at in &reporting {
+        let name = &matrix.names[at];
+        let level = if is_node(name) { "node" } else { level };
+        found.extend(match (share(&row_of(at), is_bad) >= MOST, share(&column_of(at), is_bad) >= MOST) {
+            (true, true) => Some(format!("{symptom} in both directions at {level} {name}. Check its links.")),
+            (true, false) => Some(format!("{outbound} from {level} {name}.")),
+            (false, true) => Some(format!("{inbound} to {level} {name}.")),
+            (false, false) => None,
+        });
     }
     found
 }
 
 /// Returns the fraction of probed cells that match, or zero if no cell is probed.
 fn share(cells: &[Cell], is_so: impl Fn(Cell) -> bool) -> f64 {
-    let probed: Vec<&Cell> = cells.iter().filter(|cell| !matches!(cell, Cell::NotProbed | Cell::Leaving)).collect();
-    probed.iter().filter(|cell| is_so(***cell)).count() as f64 / probed.len().max(1) as f64
+    let probed = Vec::from_iter(cells.iter().copied().filter(|cell| cell.is_probed()));
+    probed.iter().filter(|cell| is_so(**cell)).count() as f64 / probed.len().max(1) as f64
 }
 
 #[cfg(test)]
@@ -94,39 +91,33 @@ mod tests {
             value if value.is_nan() => Cell::NoData,
             value => Cell::Value(value),
         };
-        patterns(&matrix(cell), Measure::Loss, "rack")
+        patterns(&matrix(cell), Measure::Loss, "rack", |name| name == "r4")
     }
 
     #[test]
     fn each_pattern_is_named_and_no_other() {
-        let one = |found: Vec<String>| {
-            assert_eq!(found.len(), 1, "{found:?}");
-            found[0].split(':').next().unwrap_or_default().to_owned()
+        let lossy = |is_lossy: fn(usize, usize) -> bool| {
+            named(|row, column| if row != column && is_lossy(row, column) { 20.0 } else { 0.0 })
         };
-        assert_eq!(one(named(|_, _| 0.0)), "All green.");
-        let down = |row, column| {
-            if row == 2 {
-                f64::NAN
-            } else if column == 2 {
-                100.0
-            } else {
-                0.0
-            }
-        };
-        assert_eq!(one(named(down)), "White row and red column");
+        assert!(lossy(|_, _| false).is_empty());
+        assert!(lossy(|row, column| (row, column) == (1, 2)).is_empty(), "one bad pair is no pattern");
         assert_eq!(
-            one(named(|row, column| if row != column && (row == 2 || column == 2) { 20.0 } else { 0.0 })),
-            "Red cross"
+            lossy(|row, column| row == 2 || column == 2),
+            ["Packet loss in both directions at rack r2. Check its links."]
         );
-        assert_eq!(one(named(|row, column| if row == 2 && column != 2 { 20.0 } else { 0.0 })), "Red row");
-        assert_eq!(one(named(|row, column| if column == 2 && row != 2 { 20.0 } else { 0.0 })), "Red column");
-        assert_eq!(one(named(|row, column| if row == column { 0.0 } else { 2.0 })), "Green diagonal, red elsewhere");
-        assert_eq!(one(named(|_, _| 2.0)), "Red everywhere.");
-        assert!(
-            named(|row, column| if (row, column) == (1, 2) { 20.0 } else { 0.0 }).is_empty(),
-            "one bad pair is no pattern"
-        );
-        let unknown = matrix(|row, column| if row == column { Cell::Value(0.0) } else { Cell::NotProbed });
-        assert_eq!(patterns(&unknown, Measure::Loss, "zone"), ["All green."]);
+        assert_eq!(lossy(|row, _| row == 2), ["Outbound packet loss from rack r2."]);
+        assert_eq!(lossy(|_, column| column == 4), ["Inbound packet loss to node r4."]);
+        assert_eq!(lossy(|_, _| true), ["Packet loss between racks but not within them. Check the spine."]);
+        assert_eq!(named(|_, _| 2.0), ["Packet loss everywhere."]);
+    }
+
+    #[test]
+    fn the_living_are_not_blamed_for_the_dead() {
+        let found = named(|row, column| match (row, column) {
+            (0, 0) => 0.0,
+            (0, _) => 100.0,
+            _ => f64::NAN,
+        });
+        assert_eq!(found, ["r1", "r2", "r3"].map(|rack| format!("All of rack {rack} is down.")));
     }
 }

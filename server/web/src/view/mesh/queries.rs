@@ -4,6 +4,7 @@
 use super::matrix::Measure;
 use crate::request::RequestContext;
 use metlog_model::sql;
+use metlog_reports::range::Range;
 
 pub(super) const NEWEST_PINGS: &str = "select * from pings where timestamp >= :from order by timestamp desc limit 100";
 
@@ -30,21 +31,21 @@ pub(super) fn selection(request: &RequestContext) -> Option<(&'static str, &str,
     Some((group, request.get("source")?, request.get("target")?))
 }
 
-/// Returns the SQL for the cells of the heat map.
+/// Returns the SQL for the cells of a heat map of `range`.
 ///
 /// Packets from A to B are of two kinds: A's probes, and A's replies to B's probes. The lost probes are `lost_forward`
 /// in A's rows (`there`). The lost replies are `lost_reverse` in B's rows (`back`, with source and target swapped). The
 /// loss from A to B adds both.
 ///
 /// The rows of `back` get a null timestamp, so that B's measurements do not make A look as if it were still reporting.
-pub(super) fn heat_map(request: &RequestContext, group: &str, measure: Measure) -> String {
+pub(super) fn heat_map(request: &RequestContext, range: &Range, group: &str, measure: Measure) -> String {
     let of = |side: &str| group.replace(":side", side);
     let kind = request.get("kind").map_or_else(String::new, |kind| format!(" and kind = {}", sql::string(kind)));
     let selected = selection(request).map_or_else(String::new, |(group, source, target)| {
         let groups = format!("({}, {})", sql::string(source), sql::string(target));
         ["source", "target"].map(|side| format!(" and {} in {groups}", group.replace(":side", side))).concat()
     });
-    let condition = format!("{}{kind}{selected}", request.range.condition("timestamp"));
+    let condition = format!("{}{kind}{selected}", range.condition("timestamp"));
     let (value, from) = match measure {
         Measure::Median => ("sketch_quantile(sketch_merge(sketch), 0.5) / 1000", "pings"),
         Measure::P99 => ("sketch_quantile(sketch_merge(sketch), 0.99) / 1000", "pings"),

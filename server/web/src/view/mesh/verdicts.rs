@@ -26,6 +26,10 @@ const WINDOWS: [(i64, i64); 3] = [(2 * 3_600, 60), (24 * 3_600, 600), (i64::MAX,
 /// The shorter range that is tried if the query for the whole time range fails.
 const RECENT_MINUTES: i64 = 5;
 
+/// The report's evidence for the verdict `host` if the node is running. A dead node has the same verdict.
+const BUSY: &str = "the host is busy";
+const OVERLOADED: &str = "host overloaded";
+
 /// A subject at fault, with totals over all windows that blame the subject.
 #[derive(Debug, Default)]
 struct Blamed {
@@ -77,11 +81,12 @@ async fn timeline(
             continue;
         }
         let at = row["time"].time().unwrap_or_default();
-        let known = blamed.entry((row["verdict"].text(), level, subject)).or_default();
+        let evidence = row["evidence"].text().trim_matches(['[', ']']).to_owned();
+        let known = blamed.entry((describe(&row["verdict"].text(), &evidence), level, subject)).or_default();
         known.first = if known.windows.is_empty() { at } else { known.first.min(at) };
         if known.windows.is_empty() || at >= known.last {
             known.last = at;
-            known.evidence = row["evidence"].text().trim_matches(['[', ']']).to_owned();
+            known.evidence = evidence;
         }
         known.windows.push(at);
         known.confidence = known.confidence.max(row["confidence"].number().unwrap_or_default());
@@ -91,7 +96,7 @@ async fn timeline(
     let report = request.link_with_range("/reports/mesh-verdicts", &[]);
     if blamed.is_empty() {
         return Ok(html! {
-            (block::empty("No faults found in this time range.", "A window is evaluated 30 seconds after it ends."))
+            (block::empty("No faults found in this time range.", "Faults show only in the results of running probers, 30 seconds after their window ends."))
             p.note { "Computed by the report " a href=(report) { "Verdicts of the mesh" } "." }
         });
     }
@@ -99,15 +104,15 @@ async fn timeline(
     blamed.sort_by(|(_, a), (_, b)| b.last.cmp(&a.last).then(b.confidence.total_cmp(&a.confidence)));
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
-        @let table = ScrollTable::new("Verdicts", "data").caption("Faults, from their first window to their last")
-            .texts(["from", "to", "verdict", "subject"]).numbers(["confidence", "affected (%)"]).texts(["evidence"]);
+        @let table = ScrollTable::new("Verdicts", "data verdicts").caption("Faults, from their first window to their last")
+            .texts(["verdict", "subject", "from", "to"]).numbers(["confidence", "affected (%)"]).texts(["evidence"]);
         (table.show(html! { @for ((verdict, level, subject), found) in &blamed { tr {
-            td.t { (time(found.first)) (course(request, found, window)) }
-            td.t { (time(found.last + window * 1_000_000)) }
-            td.t { span.badge.bad[verdict != "host"].warn[verdict == "host"] { (visible(&describe(verdict))) } }
+            td.t { span.badge.bad[verdict != OVERLOADED].warn[verdict == OVERLOADED] { (visible(verdict)) } }
             td { @if level != "spine" { (visible(level)) " " } strong { (visible(subject)) } }
-            td.n { (rounded(found.confidence)) }
-            td.n { (rounded(100.0 * found.lost / found.sent.max(1.0))) }
+            td.t data-label="from" { (time(found.first)) (course(request, found, window)) }
+            td.t data-label="to" { (time(found.last + window * 1_000_000)) }
+            td.n data-label="confidence" { (rounded(found.confidence)) }
+            td.n data-label="affected (%)" { (rounded(100.0 * found.lost / found.sent.max(1.0))) }
             td { (visible(&found.evidence)) }
         } } }))
         p.note { "Computed by the report " a href=(report) { "Verdicts of the mesh" } ", in windows of " (window) " seconds." }
@@ -116,12 +121,13 @@ async fn timeline(
 
 /// Translates a verdict's code into network engineers' terms. The codes themselves cannot change, because they are
 /// alert labels.
-fn describe(verdict: &str) -> String {
+fn describe(verdict: &str, evidence: &str) -> String {
     match verdict {
         "up_side" => "uplink packet loss".to_owned(),
         "down_side" => "downlink packet loss".to_owned(),
         "cut_off" => "unreachable".to_owned(),
-        "host" => "host down or overloaded".to_owned(),
+        "host" if evidence.contains(BUSY) => OVERLOADED.to_owned(),
+        "host" => "host down".to_owned(),
         "spine" => "spine packet loss".to_owned(),
         "black_hole_tuple" => "5-tuple black hole".to_owned(),
         other => other.replace('_', " "),
@@ -168,6 +174,11 @@ fn sql(request: &RequestContext, start: i64, window: i64) -> Result<String, View
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_report_tells_a_busy_host_from_a_dead_one() {
+        assert!(REPORT.contains(&format!("'{BUSY}'")));
+    }
 
     #[test]
     fn a_pair_has_the_verdicts_about_it_and_about_what_it_is_part_of() {

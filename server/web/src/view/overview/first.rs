@@ -4,7 +4,6 @@ use crate::request::RequestContext;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, header};
 use maud::{Html, html};
-use std::net::SocketAddr;
 
 /// An example of sending data with one client or protocol.
 struct Example {
@@ -67,24 +66,10 @@ fn host(headers: &HeaderMap) -> String {
     host.unwrap_or("127.0.0.1").to_owned()
 }
 
-/// Returns the host and port at which clients reach the socket named `key`, such as `statsd`. Returns `None` if the
-/// socket is disabled or is only a Unix socket.
-fn address(status: &Snapshot, key: &str, host: &str) -> Option<(String, u16)> {
-    let mut bound = status.addresses.iter().filter(|(name, _)| name == key);
-    let bound: SocketAddr = bound.find_map(|(_, address)| address.parse().ok())?;
-    let host = match bound {
-        _ if bound.ip().is_unspecified() => host.to_owned(),
-        SocketAddr::V4(bound) => bound.ip().to_string(),
-        SocketAddr::V6(bound) => format!("[{}]", bound.ip()),
-    };
-    Some((host, bound.port()))
-}
-
 fn examples(status: &Snapshot, host: &str) -> Vec<Example> {
-    let joined = |key: &str| address(status, key, host).map(|(host, port)| format!("{host}:{port}"));
+    let joined = |key: &str| status.address(key, host).map(|(host, port)| format!("{host}:{port}"));
     let mut examples = joined("metlog").map(|to| of_clients(&to, joined("statsd").as_deref())).unwrap_or_default();
-    if let Some((host, port)) = address(status, "statsd", host) {
-        let code = format!("echo \"hello.hits:1|c\" > /dev/udp/{}/{port}", host.trim_matches(['[', ']']));
+    if let Some(code) = status.statsd_command("hello.hits:1|c", host) {
         let note = "In bash. Any statsd client can use the same host and port.";
         examples.push(Example { title: "statsd", install: None, code, note });
     }

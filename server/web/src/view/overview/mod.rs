@@ -6,7 +6,7 @@
 //!
 //! On the Pipeline page, `ledger` draws the counts of messages at each stage, and `rates` shows incoming data. `fleet`
 //! lists the listeners, and `servers` lists the servers that share queries. `places` shows the senders, the sinks and
-//! the journal.
+//! the journal, and `rejected` the input that was not accepted.
 mod first;
 mod fleet;
 mod ledger;
@@ -14,6 +14,7 @@ mod links;
 mod logs;
 mod places;
 mod rates;
+mod rejected;
 mod servers;
 mod state;
 mod volume;
@@ -21,13 +22,10 @@ mod warehouse;
 
 use super::alerts::active;
 use super::exceptions;
+use super::mesh::silence::Silence;
 use super::services::Health;
-use crate::cell::time;
 use crate::live::Snapshot;
-use crate::part::block;
-use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
-use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use axum::http::HeaderMap;
@@ -55,7 +53,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/", home),
         Route::get(PATH, show),
         Route::get(PIPELINE, pipeline),
-        Route::get(REJECTED, rejected),
+        Route::get(REJECTED, rejected::show),
         Route::get(volume::PATH, volume::show),
     ]
 }
@@ -121,7 +119,7 @@ fn by_whole_minutes(request: &RequestContext) -> RequestContext {
     request
 }
 
-/// Adds the status banner, and the services' incidents if `health` is given. `status` is the state of this server's
+/// Adds the status banner, and the services' incidents and the silent probers if `health` is given. `status` is the state of this server's
 /// listener, if the user may see that state.
 fn add_state(
     page: &mut Page,
@@ -144,12 +142,15 @@ fn add_state(
         page.when_ready(health.clone().incidents(None));
     }
     if let Some(banner) = banner {
-        let health = health.cloned();
+        let others = health.map(|health| (health.clone(), Silence::new(request)));
+        if let Some((_, silence)) = &others {
+            page.when_ready(silence.clone().notice());
+        }
         page.when_ready(async move {
             let banner = banner.await;
-            match health {
+            match others {
                 _ if banner.is_urgent() => html! {},
-                Some(health) => banner.show(health.is_well().await),
+                Some((health, silence)) => banner.show(health.is_well().await && silence.is_none().await),
                 None => banner.show(true),
             }
         });
@@ -211,46 +212,7 @@ fn add_pipeline(page: &mut Page, request: &RequestContext, listeners: fleet::Pen
         page.now(places::senders(request, live.sender_rows()));
     }
     if let Some(live) = &live {
+        page.now(rejected::card(&live.snapshot().rejections));
         page.now(logs::plans(&live.log_plans()));
     }
-}
-
-/// Builds the page with a sample of rejected input, for tracking down a sender's mistake.
-async fn rejected(request: RequestContext) -> Page {
-    let mut page = request.page("Rejected input");
-    let Some(live) = request.site.live.as_ref().filter(|_| !request.rights.is_restricted()) else {
-        page.now(block::empty(
-            "Nothing to show here.",
-            "Rejected input is only available on a server that receives messages, and requires access to all loggers.",
-        ));
-        return page;
-    };
-    let ledger = live.snapshot().ledger;
-    let reasons = Vec::from_iter(ledger.rejected_by_reason.iter().map(|(reason, count)| (reason.as_str(), *count)));
-    let sample = live.rejected();
-    page.now(html! {
-        p.note { "Invalid input is rejected and counted by reason. The most recent inputs are sampled here, up to 256 bytes each." }
-        section.card {
-            div.card-head { h2 { "By reason, all time" } }
-            @if reasons.is_empty() { (block::empty("Nothing was rejected.", "")) } @else {
-                table.data { thead { tr { th scope="col" { "reason" } th.n scope="col" { "messages" } } }
-                    tbody { @for (reason, count) in &reasons { tr { td { code { (visible(reason)) } } td.n { (metlog_reports::number::grouped(*count)) } } } } }
-            }
-        }
-        section.card {
-            div.card-head { h2 { "Sample, newest first" } }
-            // Raw input may contain anything, so only admins see the sample, as at /api/rejected.
-            @if !request.rights.is_admin() { (block::empty("Only admins can see the sample.", "")) }
-            @else if sample.is_empty() { (block::empty("No samples yet.", "The sample is cleared when the server restarts.")) } @else {
-                @let table = ScrollTable::new("Sample of rejected input", "data");
-                (table.texts(["received", "reason", "from", "first bytes"]).show(html! { @for row in &sample { tr {
-                    td.t { (time(row.received_at)) }
-                    td { code { (visible(&row.reason)) } }
-                    td { (visible(&row.source)) }
-                    td.mono { (visible(&row.text)) }
-                } } }))
-            }
-        }
-    });
-    page
 }

@@ -4,13 +4,14 @@
 //! The problems come from this server's listener, the rest of the fleet, the warehouse and the alerts. Losses are read
 //! from each listener's ledger.
 use super::fleet::PendingStatus;
+use super::rejected;
 use crate::cell::to_the_second;
 use crate::live::Snapshot;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Html, html};
 use metlog_alerts::{Phase, Seen};
-use metlog_model::fleet::FleetStatus;
+use metlog_model::fleet::{FleetStatus, ListenerRow, State as Peer};
 use metlog_model::losses::{self, Finding, Kind, Loss};
 use metlog_reports::number::counted;
 use std::time::Duration;
@@ -30,12 +31,18 @@ enum State {
 /// The anchor of a card with details on a problem, and the text of a link to the card.
 type Card = (&'static str, &'static str);
 
+/// When a problem happened, in µs since 1970. Times stay out of the texts, so that all are shown in the reader's zone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum When {
+    Since(i64),
+    LastAt(i64),
+}
+
 /// One problem that the banner lists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Wrong {
     what: String,
-    /// When the problem began, in µs since 1970, if known.
-    since: Option<i64>,
+    when: Option<When>,
     /// Where to read more.
     read: Card,
 }
@@ -43,6 +50,7 @@ struct Wrong {
 /// The anchor for problems with alerts, which is on the Alerts page. All other anchors are on the Pipeline page.
 const ALERTS: &str = "#alerts";
 const LEDGER: Card = ("#ledger", "Ledger");
+const LISTENERS: Card = ("#listeners", "Listeners");
 /// The most listeners that the banner names. The rest are only counted.
 const LISTENERS_MAX: usize = 5;
 /// How long the banner, and so the page, waits for the other listeners. This is longer than the default
@@ -52,47 +60,89 @@ const FLEET_TIMEOUT: Duration = Duration::from_secs(3);
 /// Returns one problem for all firing alerts, and one for a failing webhook. The card of alerts has the details.
 fn firing(rules: &[Seen], webhook_error: Option<&str>) -> Vec<Wrong> {
     let firing = rules.iter().flat_map(|rule| &rule.alerts).filter(|alert| alert.phase == Phase::Firing);
-    let of_alerts = |what, since| Wrong { what, since, read: (ALERTS, "Alerts") };
+    let of_alerts = |what, when| Wrong { what, when, read: (ALERTS, "Alerts") };
     let count = firing.clone().count() as u64;
     let since = firing.map(|alert| alert.since).min();
-    let fires = since.map(|since| of_alerts(format!("{} firing", counted(count, "alert")), Some(since)));
+    let fires = since.map(|since| of_alerts(format!("{} firing", counted(count, "alert")), Some(When::Since(since))));
     let webhook = webhook_error.map(|why| of_alerts(format!("notifications are not delivered: {why}"), None));
     fires.into_iter().chain(webhook).collect()
 }
 
 fn in_fleet(what: String) -> Wrong {
-    Wrong { what, since: None, read: ("#listeners", "Listeners") }
+    Wrong { what, when: None, read: LISTENERS }
+}
+
+/// Keeps the first lines about listeners, and counts the rest.
+fn shortened(mut lines: Vec<Wrong>) -> Vec<Wrong> {
+    if lines.len() > LISTENERS_MAX {
+        let more = lines.split_off(LISTENERS_MAX).len();
+        lines.push(in_fleet(counted(more as u64, "more listener")));
+    }
+    lines
 }
 
 /// Returns problems for listeners that are down or gone, and for any reason why the list of listeners may be
 /// incomplete.
 fn missing(fleet: &FleetStatus) -> Vec<Wrong> {
-    let mut warnings = fleet.warnings();
-    let more = warnings.len().saturating_sub(LISTENERS_MAX);
-    warnings.truncate(LISTENERS_MAX);
-    if more > 0 {
-        warnings.push(counted(more as u64, "more listener"));
-    }
-    warnings.into_iter().map(in_fleet).collect()
+    shortened(fleet.warnings().into_iter().map(in_fleet).collect())
 }
 
-fn describe(loss: &Loss) -> String {
-    let (unit, what) = loss.kind.words();
-    format!("{} {what} ({})", counted(loss.count, unit), loss.when())
+fn has_peers(request: &RequestContext, fleet: &FleetStatus) -> bool {
+    fleet.listeners.len() > usize::from(request.site.live.is_some())
+}
+
+fn is_any_running(request: &RequestContext, fleet: &FleetStatus) -> bool {
+    request.site.live.is_some() || fleet.listeners.iter().any(|row| matches!(row.state, Peer::Up | Peer::Isolated))
+}
+
+/// Returns a doubt for each listener that has stopped, since its senders may still be running. After a day it counts as
+/// replaced, unless no other listener runs.
+fn stopped(request: &RequestContext, fleet: &FleetStatus) -> Vec<Wrong> {
+    let is_any_running = is_any_running(request, fleet);
+    let is_missed = |row: &&ListenerRow| {
+        row.state == Peer::Stopped && (!is_any_running || losses::is_recent(row.last_contact, request.now))
+    };
+    let doubt = |row: &ListenerRow| Wrong {
+        what: format!("{} has stopped: unknown how much was sent to it", row.name),
+        when: Some(When::Since(row.last_contact)),
+        read: LISTENERS,
+    };
+    shortened(fleet.listeners.iter().filter(is_missed).map(doubt).collect())
+}
+
+/// Returns a line on the input that this listener has rejected recently, and one if other listeners have rejected any.
+fn rejections(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> Vec<Wrong> {
+    let own = rejected::summary(&status.rejections).map(|(what, last_at)| Wrong {
+        what,
+        when: Some(When::LastAt(last_at)),
+        read: ("#rejected", "Rejected input"),
+    });
+    let have_others = has_peers(request, fleet) && fleet.total.rejected > status.ledger.rejected;
+    own.into_iter().chain(have_others.then(|| in_fleet(rejected::summary_of_fleet(fleet)))).collect()
+}
+
+fn describe(loss: &Loss, read: Card) -> Wrong {
+    let (unit, words) = loss.kind.words();
+    let what = format!("{} {words}", counted(loss.count, unit));
+    match loss.last_at {
+        Some(at) => Wrong { what, when: Some(When::LastAt(at)), read },
+        None => Wrong { what: format!("{what} ({})", loss.when()), when: None, read },
+    }
 }
 
 /// Returns one line for each recent kind of loss with this finding: the fleet's sum if other listeners have such losses
 /// too, and otherwise this listener's count.
 fn recent(finding: Finding, request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> Vec<Wrong> {
     let own = losses::recent(&status.ledger);
-    let has_peers = fleet.listeners.len() > usize::from(request.site.live.is_some());
-    let all = if has_peers { losses::recent_in_fleet(fleet, request.now) } else { Vec::new() };
+    let all = if has_peers(request, fleet) { losses::recent_in_fleet(fleet, request.now) } else { Vec::new() };
     let mut wrong = Vec::new();
     for kind in Kind::ALL.into_iter().filter(|kind| kind.finding() == finding) {
         let own = own.iter().find(|loss| loss.kind == kind);
         let sum = all.iter().map(|(_, loss)| *loss).filter(|loss| loss.kind == kind).reduce(Loss::plus);
         if let Some(sum) = sum.filter(|sum| sum.count > own.map_or(0, |own| own.count)) {
-            wrong.push(in_fleet(format!("across all listeners, {}", describe(&sum))));
+            let mut line = describe(&sum, LISTENERS);
+            line.what.insert_str(0, "across all listeners, ");
+            wrong.push(line);
         } else if let Some(own) = own {
             let read = match kind {
                 Kind::Lost | Kind::DroppedByClients | Kind::Unknown => ("#senders", "Senders"),
@@ -100,8 +150,9 @@ fn recent(finding: Finding, request: &RequestContext, status: &Snapshot, fleet: 
                 _ => LEDGER,
             };
             let causes = losses::causes_of_drops(&status.ledger).filter(|_| kind == Kind::DroppedByClients);
-            let what = describe(own) + &causes.map(|causes| format!("; so far {causes}")).unwrap_or_default();
-            wrong.push(Wrong { what, since: None, read });
+            let mut line = describe(own, read);
+            line.what.extend(causes.map(|causes| format!("; so far {causes}")));
+            wrong.push(line);
         }
     }
     wrong
@@ -113,15 +164,19 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
     let mut wrong: Vec<Wrong> = status
         .problems
         .iter()
-        .map(|problem| Wrong { what: problem.clone(), since: watch.since(problem), read: place_of(status, problem) })
+        .map(|problem| Wrong {
+            what: problem.clone(),
+            when: watch.since(problem).map(When::Since),
+            read: place_of(status, problem),
+        })
         .collect();
     wrong.extend(missing(fleet));
-    let of_warehouse = |what| Wrong { what, since: None, read: ("#warehouse", "Warehouse") };
+    let of_warehouse = |what| Wrong { what, when: None, read: ("#warehouse", "Warehouse") };
     wrong.extend(request.site.warehouse_status.borrow().warnings().into_iter().map(of_warehouse));
     wrong.extend(request.site.merge_status.borrow().loss_warning().map(of_warehouse));
     wrong.extend(recent(Finding::Loss, request, status, fleet));
     let cause = request.site.live.as_ref().and_then(|live| live.lack_of_room());
-    wrong.extend(cause.map(|what| Wrong { what, since: None, read: LEDGER }));
+    wrong.extend(cause.map(|what| Wrong { what, when: None, read: LEDGER }));
     if let Some(alerts) = &request.site.alerts {
         wrong.extend(firing(&alerts.unsilenced(), alerts.webhook_error().as_deref()));
     }
@@ -152,8 +207,14 @@ pub(super) struct Banner {
     wrong: Vec<Wrong>,
     /// What may have been lost, without the listeners being able to tell.
     doubts: Vec<Wrong>,
+    /// The input that was rejected. It is accounted for, so it does not change the state.
+    rejections: Vec<Wrong>,
     /// True if any listener has ever lost data, or may have.
     has_had_losses: bool,
+    /// True if this server's listener has senders whose losses cannot be counted.
+    has_unnumbered_senders: bool,
+    /// True if any listener is known to run.
+    is_any_running: bool,
 }
 
 impl Banner {
@@ -172,11 +233,20 @@ impl Banner {
         let fleet = fleet.unwrap_or_else(|_| late());
         let (state, wrong) = judge(&request, &status, &fleet);
         let is_known = request.site.live.is_some() || !fleet.listeners.is_empty() || !wrong.is_empty();
-        let doubts = recent(Finding::Doubt, &request, &status, &fleet);
+        let doubts = [recent(Finding::Doubt, &request, &status, &fleet), stopped(&request, &fleet)].concat();
         // Any scanner of ports makes a stranger's requests, which would keep the banner from ever saying "Good".
         let mut kinds = Kind::ALL.into_iter().filter(|kind| kind.finding() != Finding::Stranger);
         let has_had_losses = kinds.any(|kind| kind.has_happened(&status.ledger) || kind.has_happened(&fleet.total));
-        Banner { request, state: is_known.then_some(state), wrong, doubts, has_had_losses }
+        Banner {
+            state: is_known.then_some(state),
+            wrong,
+            doubts,
+            rejections: rejections(&request, &status, &fleet),
+            has_had_losses,
+            has_unnumbered_senders: status.has_unnumbered_senders,
+            is_any_running: is_any_running(&request, &fleet),
+            request,
+        }
     }
 
     /// Returns true if something is wrong with the pipeline itself, and not only with alerts.
@@ -184,22 +254,42 @@ impl Banner {
         self.state == Some(State::Losing) || self.wrong.iter().any(|wrong| wrong.read.0 != ALERTS)
     }
 
-    /// Renders the banner, which says "Good" only if the services are healthy too. If only the pipeline is known to be
-    /// healthy, the word is "Intake".
-    pub(super) fn show(&self, are_services_well: bool) -> Html {
-        let Banner { request, state: Some(state), wrong, doubts, has_had_losses } = self else { return html! {} };
+    /// Says what the listeners' counts prove, given that they show no recent loss.
+    fn assurance(&self) -> String {
+        if !self.doubts.is_empty() {
+            return "All that arrived is accounted for, but metlog cannot know whether all did:".to_owned();
+        }
+
+        let period = if self.has_had_losses { " in the last day" } else { "" };
+        let limit = match self.has_unnumbered_senders {
+            true => {
+                ", as far as can be known: datagrams without sequence numbers, such as statsd's, can get lost unseen"
+            }
+            false => "",
+        };
+        format!("Every message is accounted for, and nothing was lost{period}{limit}.")
+    }
+
+    /// Renders the banner, which says "Good" only if the services and the probers are well too. If only the pipeline is
+    /// known to be healthy, the word is "Intake".
+    pub(super) fn show(&self, is_rest_well: bool) -> Html {
+        let Banner { request, state: Some(state), wrong, doubts, rejections, has_had_losses, .. } = self else {
+            return html! {};
+        };
         let link = |place: &str| request.link(if place == ALERTS { "/alerts" } else { super::PIPELINE }, &[]) + place;
         let is_overview = request.path != super::PIPELINE;
         // The overview has the card of active alerts, so the banner need not list alerts there.
         let wrong: &[Wrong] = if is_overview && !self.is_urgent() { &[] } else { wrong };
-        let nothing_lost = match has_had_losses {
-            _ if !doubts.is_empty() => "All that arrived is accounted for, but metlog cannot know whether all did:",
-            true => "Every message is accounted for, and nothing was lost in the last day.",
-            false => "Every message is accounted for, and nothing was lost.",
-        };
+        let lines = Vec::from_iter(wrong.iter().chain(doubts).chain(rejections));
+
+        let assurance = self.assurance();
+        let nothing_lost = assurance.as_str();
         let (class, word, sentence) = match state {
-            State::Good if are_services_well && doubts.is_empty() => ("state good", "Good", nothing_lost),
+            State::Good if is_rest_well && doubts.is_empty() => ("state good", "Good", nothing_lost),
             State::Good => ("state", "Intake", nothing_lost),
+            State::Attention if self.is_urgent() && !self.is_any_running => {
+                ("state warn", "Attention", "No listener is known to be running, and something needs attention:")
+            }
             State::Attention if self.is_urgent() || (!is_overview && !doubts.is_empty()) => {
                 ("state warn", "Attention", "Messages are being accepted, but something needs attention:")
             }
@@ -218,12 +308,14 @@ impl Banner {
                         (sentence)
                         @if is_overview { " " a.pipeline href=(link("")) { "Pipeline" } }
                     }
-                    @if !wrong.is_empty() || !doubts.is_empty() {
-                        ul { @for Wrong { what, since, read } in wrong.iter().chain(doubts) {
+                    @if !lines.is_empty() {
+                        ul { @for Wrong { what, when, read } in lines {
                             li {
                                 (visible(what))
-                                @if let Some(since) = since {
-                                    " " span.note { "since " (to_the_second(*since)) }
+                                @match when {
+                                    Some(When::Since(at)) => { " " span.note { "since " (to_the_second(*at)) } }
+                                    Some(When::LastAt(at)) => { " " span.note { "last at " (to_the_second(*at)) } }
+                                    None => {}
                                 }
                                 " " a href=(link(read.0)) { (read.1) }
                             }
@@ -242,7 +334,7 @@ mod tests {
     use futures::FutureExt;
     use metlog_alerts::Alert;
     use metlog_engine::Permissions;
-    use metlog_model::fleet::{ListenerRow, Report, State as Peer};
+    use metlog_model::fleet::Report;
     use metlog_model::status::{Ledger, SinkRow};
 
     fn judged(status: &Snapshot) -> (State, Vec<Wrong>) {
@@ -270,7 +362,8 @@ mod tests {
     async fn it_is_not_good_while_a_peer_misses_messages() {
         let held = Ledger { held: 2, ..Ledger::default() };
         assert!(with_peer(Peer::Up, held.clone()).await.contains("Good"));
-        assert!(with_peer(Peer::Stopped, Ledger::default()).await.contains("Good"));
+        let shown = with_peer(Peer::Stopped, Ledger::default()).await;
+        assert!(shown.contains("Intake") && shown.contains("&lt;b&gt; has stopped"), "{shown}");
         for (state, ledger, expected) in [
             (Peer::Down, held.clone(), "&lt;b&gt; is down, and had 2 unstored messages"),
             (Peer::Gone, held, "&lt;b&gt; is gone, and had 2 unstored messages"),
@@ -339,7 +432,7 @@ mod tests {
         assert_eq!(firing(&quiet, None), []);
         let rules = [rule("b", vec![alert("late", Phase::Firing, 9)]), rule("a", vec![alert("x", Phase::Firing, 5)])];
         let wrong = firing(&rules, Some("503"));
-        assert_eq!((wrong[0].what.as_str(), wrong[0].since, wrong.len()), ("2 alerts firing", Some(5), 2));
+        assert_eq!((wrong[0].what.as_str(), wrong[0].when, wrong.len()), ("2 alerts firing", Some(When::Since(5)), 2));
         assert!(wrong[1].what.contains("not delivered: 503") && wrong[1].read.0 == ALERTS);
     }
 
@@ -348,7 +441,7 @@ mod tests {
         let sinks = vec![SinkRow { sink: "graphite".to_owned(), ..SinkRow::default() }];
         let problems = vec!["graphite: connection refused".to_owned()];
         let (state, wrong) = judged(&Snapshot { ok: true, problems, sinks, ..Snapshot::default() });
-        assert_eq!((state, wrong[0].since, wrong[0].read.0), (State::Attention, Some(7), "#sinks"));
+        assert_eq!((state, wrong[0].when, wrong[0].read.0), (State::Attention, Some(When::Since(7)), "#sinks"));
         let (state, wrong) =
             judged(&Snapshot { ok: false, problems: vec!["the journal is full".to_owned()], ..Snapshot::default() });
         assert_eq!((state, wrong[0].read.0), (State::Losing, "#journal"));
