@@ -1,5 +1,5 @@
 //! Functions that reach into a trace span's events, links and attributes: `attribute_values`, `event_names`,
-//! `exception_text`, `any_field_matches` and `field_matches`.
+//! `exception_text`, `any_field_matches`, `field_matches` and `field_value`.
 //!
 //! `attribute_values(events, 'exception.type')` returns all values of a key as a list of strings. That is awkward in
 //! plain SQL, for two reasons. Each event has its own map of attributes, so the list of events would have to be
@@ -138,6 +138,23 @@ fn passing_fields(maps: &ArrayRef, test: &FieldTest) -> Result<ArrayRef> {
     match test.select(maps) {
         Some(found) => Ok(Arc::new(BooleanArray::new(found, None))),
         None => plan_err!("field_matches(fields, 'name', '=', 'value'): a map of strings is required"),
+    }
+}
+
+/// `field_value(fields, name)`: the value of the field with a short name.
+pub(super) fn field_value() -> ScalarUDF {
+    let check = |call: &ReturnFieldArgs| named_values(&without_rows(call)[0], call.scalar_arguments[1]).map(drop);
+    simple::with_check(fields::VALUE_BY_NAME, 2, DataType::Utf8, check, |arguments| match arguments[0].is_empty() {
+        true => Ok(new_empty_array(&DataType::Utf8)),
+        false => named_values(&arguments[0], Some(&ScalarValue::try_from_array(&arguments[1], 0)?)),
+    })
+}
+
+/// `name` is `None` if it is no constant.
+fn named_values(maps: &ArrayRef, name: Option<&ScalarValue>) -> Result<ArrayRef> {
+    match name.and_then(|name| fields::values_by_name(maps, name.try_as_str()??)) {
+        Some(values) => Ok(Arc::new(values)),
+        None => plan_err!("field_value(fields, 'name'): a map of strings and a string constant are required"),
     }
 }
 

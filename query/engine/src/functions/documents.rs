@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Each function's name, syntax, and a description of its result.
-const OWN: [(&str, &str, &str); 72] = [
+const OWN: [(&str, &str, &str); 73] = [
     (
         "any_field_matches",
         "any_field_matches(fields, pattern)",
@@ -55,6 +55,11 @@ const OWN: [(&str, &str, &str); 72] = [
         "field_matches",
         "field_matches(fields, name, operator, value)",
         "True if any field whose key is the name, or ends in a dot and the name, passes the comparison.",
+    ),
+    (
+        "field_value",
+        "field_value(fields, name)",
+        "The value of the field whose key is the name, or else ends in a dot and the name.",
     ),
     (
         "funnel_steps",

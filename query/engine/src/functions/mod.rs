@@ -66,6 +66,7 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         Arc::new(attributes::exception_text()),
         Arc::new(attributes::any_field_matches()),
         Arc::new(attributes::field_matches()),
+        Arc::new(attributes::field_value()),
         Arc::new(extract::function()),
     ];
     json::functions().into_iter().chain(exception::functions()).chain(hive::functions()).chain(others).collect()

@@ -23,7 +23,7 @@ const TOTAL: &[&str] = &[
     "nullif", "nvl", "octet_length", "random", "replace", "request_failed", "right", "row_key", "rtrim", "service_of",
     "services_of", "starts_with", "strpos", "text_hash", "upper", number_order::TO_KEY, number_order::FROM_KEY,
     number_order::TO_VALUE, exponents::NAME, seconds::NAME,
-    metlog_read::extract::FUNCTION, metlog_read::fields::BY_NAME,
+    metlog_read::extract::FUNCTION, metlog_read::fields::BY_NAME, metlog_read::fields::VALUE_BY_NAME,
 ];
 
 /// True if an expression can fail for some rows.

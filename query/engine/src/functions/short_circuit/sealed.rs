@@ -20,6 +20,7 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::create_physical_expr;
 use datafusion::physical_expr::expressions::BinaryExpr;
 use datafusion::physical_expr_common::physical_expr::fmt_sql;
+use metlog_read::fields::{BY_NAME, VALUE_BY_NAME};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -182,12 +183,11 @@ pub(crate) fn is_literal(expr: &Expr) -> bool {
 /// True for an expression that must stay outside the body, as an argument.
 ///
 /// A column or a subquery must, because only the surrounding plan can provide its value. A call of `get_field`,
-/// `field_matches` or `log_pattern` on a column must stay visible, because a scan may take its value from an index.
+/// `field_matches`, `field_value` or `log_pattern` on a column must stay visible, because a scan may take its value from
+/// an index.
 fn is_input(expr: &Expr) -> bool {
     match expr {
-        Expr::ScalarFunction(call)
-            if matches!(call.name(), "get_field" | "log_pattern" | metlog_read::fields::BY_NAME) =>
-        {
+        Expr::ScalarFunction(call) if matches!(call.name(), "get_field" | "log_pattern" | BY_NAME | VALUE_BY_NAME) => {
             call.args.iter().all(|argument| matches!(argument, Expr::Column(_) | Expr::Literal(..)))
         }
         other => matches!(other, Expr::Column(_) | Expr::ScalarSubquery(_)),

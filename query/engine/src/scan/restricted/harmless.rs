@@ -33,7 +33,7 @@ const FUNCTIONS: &[&str] = &[
 #[rustfmt::skip]
 const WITH_CONSTANT: &[&str] = &[
     fields::FUNCTION, "array_has", "array_regexp_like", "attribute_values", "contains", "ends_with", "get_field",
-    "json_get_str", "left", "starts_with",
+    "json_get_str", "left", "starts_with", fields::VALUE_BY_NAME,
 ];
 
 /// True if `expr`, which refers to `schema`, fails for no row.

@@ -28,6 +28,7 @@ use datafusion::physical_expr::expressions::{
 };
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use metlog_catalog::search::{Column, shape};
+use metlog_read::fields::VALUE_BY_NAME;
 use metlog_read::filter::Comparison;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -44,6 +45,8 @@ pub(super) enum Input {
     Field { column: String, key: String },
     /// Whether any field of a short name passes a comparison: see [`named`](super::named).
     Named { column: String, comparison: Comparison },
+    /// `field_value(column, 'name')`: the value of the field with a short name.
+    NamedValue { column: String, name: String },
     /// `column['key']` as a number. Only the object's search index provides this input.
     Number { column: String, key: String },
     /// `log_pattern(column)`: the text with its variable parts masked. Only the object's search index provides this
@@ -75,6 +78,7 @@ impl Input {
     pub(super) fn column(&self) -> &str {
         let (Input::Field { column, .. }
         | Input::Named { column, .. }
+        | Input::NamedValue { column, .. }
         | Input::Number { column, .. }
         | Input::Pattern { column }
         | Input::Exceptions { column }
@@ -96,7 +100,7 @@ impl Input {
     }
 
     /// Returns the input for `expr`, if `expr` is a text entry of a map, `exception_text(map)`,
-    /// `field_matches(map, …)` or `log_pattern(column)`.
+    /// `field_matches(map, …)`, `field_value(map, …)` or `log_pattern(column)`.
     pub(super) fn of_field(expr: &Expression, schema: &Schema) -> Option<Input> {
         let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
         let first = call.args().first()?.downcast_ref::<ColumnExpr>()?;
@@ -104,6 +108,10 @@ impl Input {
             return Some(Input::Pattern { column: first.name().to_owned() });
         }
         let is_map = || matches!(schema.field(first.index()).data_type(), DataType::Map(..));
+        if let (VALUE_BY_NAME, [_, name]) = (call.name(), call.args()) {
+            let name = name.downcast_ref::<Literal>()?.value().try_as_str()??.to_owned();
+            return is_map().then(|| Input::NamedValue { column: first.name().to_owned(), name });
+        }
         if let Predicate::Test(Subject::Column(column), Op::FieldMatches(comparison)) = physical::predicate(expr) {
             return is_map().then_some(Input::Named { column, comparison });
         }

@@ -109,6 +109,9 @@ impl Reader {
             Input::Named { column, comparison } => {
                 self.find_by_name(column, comparison, row_range, selection, columns).await?
             }
+            Input::NamedValue { column, name } => {
+                self.read_by_name(column, name, row_range, selection, columns).await?
+            }
             _ => return self.load_stored(input, row_range, selection, columns).await,
         };
         columns.extend(found.map(|found| (input.clone(), found)));
@@ -161,6 +164,7 @@ impl Reader {
             | Input::HasValue { .. }
             | Input::HasMatch { .. }
             | Input::Named { .. }
+            | Input::NamedValue { .. }
             | Input::Derived { .. } => return None,
         };
         let blocks = selection.blocks();

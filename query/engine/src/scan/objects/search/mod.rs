@@ -123,6 +123,7 @@ impl Condition {
             Input::Label { .. } | Input::Derived { .. } => 0,
             Input::Field { .. }
             | Input::Named { .. }
+            | Input::NamedValue { .. }
             | Input::Number { .. }
             | Input::Pattern { .. }
             | Input::Exceptions { .. } => 1,

@@ -1,15 +1,16 @@
 //! Finds the rows in which a field of a short name passes a comparison, as `field_matches(fields, 'route', '=', '/pay')`
-//! asks.
+//! asks, and reads the values of `field_value(fields, 'route')`.
 //!
 //! The rows of a range have few keys, and usually one of them has the short name, such as `http.route`. That field is
 //! then read and tested as if the query had named it. The list of keys is complete for the range, or is not used.
 use super::condition::{Columns, Input};
 use super::rows::{Reader, RowRange};
 use super::selection::Selection;
-use arrow::array::{BooleanArray, Float64Array};
+use arrow::array::{Array, BooleanArray, Float64Array, StringArray};
+use arrow::compute::concat;
 use datafusion::error::Result;
 use metlog_catalog::search::Column;
-use metlog_read::fields::FieldTest;
+use metlog_read::fields::{FieldTest, keys_by_name};
 use metlog_read::filter::Comparison;
 use std::sync::Arc;
 
@@ -39,7 +40,48 @@ impl Outcomes {
     }
 }
 
+/// Returns for each row the value of the first of `fields` that the row has.
+pub(super) fn first_values<'c>(fields: impl IntoIterator<Item = &'c Column>) -> Option<Column> {
+    let mut fields = fields.into_iter().filter(|field| !field.codes.is_empty());
+    let Some(first) = fields.next() else {
+        return Some(Column { values: Arc::new(StringArray::new_null(1)), codes: Vec::new() });
+    };
+
+    let mut found = Column { values: Arc::clone(&first.values), codes: first.codes.clone() };
+    for field in fields {
+        let offset = u32::try_from(found.values.len()).ok()?;
+        for (code, later) in found.codes.iter_mut().zip(&field.codes) {
+            if found.values.is_null(*code as usize) {
+                *code = offset + later;
+            }
+        }
+        found.values = concat(&[&*found.values, &*field.values]).ok()?;
+    }
+    Some(found)
+}
+
 impl Reader {
+    /// Returns each selected row's value for a short name in the map `column`, or `None` if the rows must be decoded.
+    pub(super) async fn read_by_name(
+        &self,
+        column: &str,
+        name: &str,
+        row_range: &RowRange,
+        selection: &Selection,
+        columns: &mut Columns,
+    ) -> Result<Option<Column>> {
+        let Some(keys) = self.listed_keys(column, row_range, selection).await? else { return Ok(None) };
+        let field = |key: &String| Input::Field { column: column.to_owned(), key: key.clone() };
+        let inputs: Vec<Input> = keys_by_name(name, &keys).into_iter().map(field).collect();
+
+        for input in &inputs {
+            if !self.load_stored(input, row_range, selection, columns).await? {
+                return Ok(None);
+            }
+        }
+        Ok(first_values(inputs.iter().filter_map(|input| columns.get(input))))
+    }
+
     /// Returns the outcome of each selected row for the map `column`, or `None` if the rows must be decoded to tell.
     pub(super) async fn find_by_name(
         &self,

@@ -8,7 +8,7 @@
 //! result.
 use super::condition::{Columns, Expression, Input, TOKENS};
 use super::keys::{Key, Keys};
-use super::named::Outcomes;
+use super::named::{Outcomes, first_values};
 use super::rows::{Reader, RowRange};
 use super::tally::{Group, Tallied, Totals};
 use super::{Condition, depends_only_on_row};
@@ -19,6 +19,7 @@ use arrow::datatypes::{DataType, Schema};
 use datafusion::error::Result;
 use metlog_catalog::search::tally::{Detail, Tally, TallyColumn, Value};
 use metlog_catalog::search::{Column, Section};
+use metlog_read::fields::keys_by_name;
 use metlog_read::filter::Comparison;
 
 /// What a stored tally must provide to answer a scan.
@@ -41,8 +42,10 @@ impl Wanted {
         conditions().all(depends_only_on_row).then_some(())?;
         let keys = totals.keys(columns, conditions(), table)?;
         let may_be_stored = keys.values.iter().all(|key| {
-            matches!(key.input, Input::Field { .. } | Input::Named { .. } | Input::Label { .. })
-                && key.input.column() != TOKENS
+            matches!(
+                key.input,
+                Input::Field { .. } | Input::Named { .. } | Input::NamedValue { .. } | Input::Label { .. }
+            ) && key.input.column() != TOKENS
         });
         may_be_stored.then_some(Wanted { totals, keys, of_conditions: Keys::from_exprs(conditions(), table)? })
     }
@@ -76,15 +79,26 @@ fn decode(column: &TallyColumn, groups: usize, table: &Schema) -> Option<Column>
     Some(Column { values, codes })
 }
 
+/// Returns a field of the map `column`, if the tally has its whole value for every group.
+fn whole_field(tally: &Tally, column: &str, key: &str, table: &Schema) -> Option<Column> {
+    let input = Input::Field { column: column.to_owned(), key: key.to_owned() };
+    let field = find(tally, &Key { input, detail: Detail::Whole })?;
+    decode(field, tally.counts.len(), table).filter(|_| !field.values.contains(&Value::Unknown))
+}
+
+/// Returns each group's value for a short name, or `None` unless the tally has all such fields of the map `column`.
+fn value_by_name(tally: &Tally, section: &Section, column: &str, name: &str, table: &Schema) -> Option<Column> {
+    let keys = keys_by_name(name, section.map(column)?.keys.as_ref()?);
+    let fields: Vec<Column> = keys.iter().map(|key| whole_field(tally, column, key, table)).collect::<Option<_>>()?;
+    first_values(&fields)
+}
+
 /// Tests each group's fields of a short name. Returns `None` unless the tally has all such fields of the map `column`.
 fn by_name(tally: &Tally, section: &Section, column: &str, comparison: &Comparison, table: &Schema) -> Option<Column> {
-    let groups = tally.counts.len();
-    let mut outcomes = Outcomes::new(comparison, groups)?;
+    let mut outcomes = Outcomes::new(comparison, tally.counts.len())?;
     for key in section.map(column)?.keys.as_ref()? {
         if outcomes.test.covers(key) {
-            let input = Input::Field { column: column.to_owned(), key: key.clone() };
-            let field = find(tally, &Key { input, detail: Detail::Whole })?;
-            outcomes.add(key, &decode(field, groups, table).filter(|_| !field.values.contains(&Value::Unknown))?)?;
+            outcomes.add(key, &whole_field(tally, column, key, table)?)?;
         }
     }
     Some(outcomes.finish())
@@ -109,6 +123,10 @@ impl Decoded {
         for key in &wanted.keys.values {
             if let Input::Named { column, comparison } = &key.input {
                 columns.insert(key.input.clone(), by_name(tally, section, column, comparison, table)?);
+                continue;
+            }
+            if let Input::NamedValue { column, name } = &key.input {
+                columns.insert(key.input.clone(), value_by_name(tally, section, column, name, table)?);
                 continue;
             }
             let column = find(tally, key)?;
