@@ -86,8 +86,8 @@ impl Windows {
     }
 
     /// Returns the SQL for the seconds that the windows cover, either in the whole range or in a `bucket` with this
-    /// start and end. The SQL reads the column `window_seconds`. A bucket that is not over yet gets null, since its
-    /// last window is missing.
+    /// start and end. The SQL reads the column `window_seconds`. The running bucket covers the time until the last
+    /// window closed, and a later one gets null.
     pub(crate) fn seconds_covered(&self, bucket: Option<[&str; 2]>) -> String {
         let epoch = |time: &str| format!("extract(epoch from {time})");
         // Windows end at multiples of their length. So the selected windows cover the range with its ends rounded
@@ -102,11 +102,17 @@ impl Windows {
                 None => format!("({last} - {first})"),
             };
         };
-        let covered = format!("least({}, {last})\n    - greatest({}, {first})", epoch(end), epoch(start));
-        let seconds = format!("greatest({covered}, window_seconds, 1e-6)");
+        let until = |last: &str| {
+            let covered = format!("least({}, {last})\n    - greatest({}, {first})", epoch(end), epoch(start));
+            format!("greatest({covered}, window_seconds, 1e-6)")
+        };
         match self.present {
-            Some(present) => format!("case when {end} <= {present}\n    then {seconds} end"),
-            None => seconds,
+            Some(present) => format!(
+                "case when {end} <= {present}\n    then {}\n    when {start} < {present}\n    then {} end",
+                until(&last),
+                until(&rounded("floor", present))
+            ),
+            None => until(&last),
         }
     }
 }

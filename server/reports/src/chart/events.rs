@@ -1,7 +1,7 @@
 //! Selects the rows behind a chart, by a table and a *search*, which is a filter such as `service=web severity<=3`.
 //!
 //! Also has the helpers that all kinds of chart share for searches and for buckets.
-use super::keys::{InvalidChart, Keys};
+use super::keys::{InvalidChart, Keys, is_search};
 use crate::calendar::{interval, stride};
 use crate::range::Range;
 use metlog_model::sql::{identifier, string};
@@ -46,7 +46,7 @@ pub enum Source {
     Logs,
     /// The spans of traces.
     Spans,
-    /// The increments of counters, and the samples of timers.
+    /// The increments of counters, and the samples of the timers that a search asks for.
     Counters,
     /// The rows of the [report that the keys name](Keys::report). Its columns are the fields.
     Report,
@@ -121,12 +121,37 @@ pub struct Events {
     pub report: Option<String>,
     /// The search that the rows must match, from the key `filter`.
     pub filter: Filter,
+    /// The SQL condition for the kinds of metrics that count, if the source is counters.
+    pub kinds: Option<String>,
+}
+
+/// Returns the SQL condition for the rows of a chart of counters. A timer's samples are no increments, so they count
+/// only if a search asks for the timer, as in a ratio of `name=errors` to `name=request_time`, or for `kind=timer`.
+fn counted_kinds(keys: &Keys) -> String {
+    let mut kinds = vec!["kind = 'counter'".to_owned()];
+    for (_, search) in keys.pairs().filter(|(key, _)| is_search(key)) {
+        let printed = keys.parse_alone(search).map(|filter| filter.to_string()).unwrap_or_default();
+        let terms = WORD.find_iter(&printed).filter_map(|word| keys.parse_alone(word.as_str()).ok()?.as_comparison());
+        for term in terms.filter(|term| term.operator == Operator::Equal) {
+            match (term.column.as_str(), term.value.as_str()) {
+                ("kind", "timer") => return "kind in ('counter', 'timer')".to_owned(),
+                ("name", name) => kinds.push(format!("(kind = 'timer' and name = {})", string(name))),
+                _ => {}
+            }
+        }
+    }
+    format!("({})", kinds.join(" or "))
 }
 
 impl Events {
     pub(super) fn from_keys(keys: &Keys) -> Result<Events, InvalidChart> {
         let source = Source::from_keys(keys);
-        Ok(Events { source, report: keys.report().map(str::to_owned), filter: keys.filter("filter", source.table())? })
+        Ok(Events {
+            source,
+            report: keys.report().map(str::to_owned),
+            filter: keys.filter("filter", source.table())?,
+            kinds: (source == Source::Counters).then(|| counted_kinds(keys)),
+        })
     }
 
     /// Returns the table name and the `where` clause for the rows from `start` until `:to`.
@@ -136,9 +161,9 @@ impl Events {
 
     /// Returns the table name and the `where` clause for the rows between two SQL times.
     pub(super) fn between(&self, start: &str, end: &str) -> String {
-        let within = match self.source {
-            Source::Counters => format!("timestamp > {start} and timestamp <= {end} and kind in ('counter', 'timer')"),
-            _ => format!("timestamp >= {start} and timestamp < {end}"),
+        let within = match &self.kinds {
+            Some(kinds) => format!("timestamp > {start} and timestamp <= {end} and {kinds}"),
+            None => format!("timestamp >= {start} and timestamp < {end}"),
         };
         let search = if self.filter.is_all() { String::new() } else { format!(" and ({})", self.filter.to_sql()) };
         match &self.report {

@@ -6,15 +6,21 @@ use metlog_model::sql::{identifier, string};
 use metlog_model::table::Table;
 use metlog_read::extract::{self, Extraction};
 use metlog_read::filter::{self, Filter, Operator, term};
-use metlog_read::places;
 use metlog_read::service::OF_MESSAGE;
+use metlog_read::{fields, places};
 use std::borrow::Cow;
+
+/// The tags in which a statsd line can name its sender, with the preferred one first.
+const HOST_TAGS: [&str; 3] = ["tags.host", "tags.hostname", "tags.host.name"];
+/// What follows a metric's host if the sender is unknown. statsd's protocol names no host.
+const OF_LISTENER: &str = " (listener)";
 
 /// A value that a chart reads from each row: a column, a computed value, or an entry of a map such as `fields`.
 #[derive(Debug, Clone)]
 pub struct Field {
     /// The name as the user typed it.
     pub name: String,
+    table: Table,
     place: Place,
     /// True for a column of times, whose [number](Field::number) is in µs.
     pub(super) is_time: bool,
@@ -34,8 +40,10 @@ enum Place {
     /// A list, and the SQL that reads the list. A row counts once for each item.
     Items(&'static str),
     /// Map entries such as `fields.user`, or columns of text, in order of preference. A row's value comes from the
-    /// first one that the row has.
+    /// first one that the row has. The last may be a short name, such as `field.user`.
     Entries(Vec<String>),
+    /// The host that sent a metric.
+    Sender,
     /// The name of a report's column, whose type is unknown.
     OfReport(String),
 }
@@ -50,6 +58,7 @@ impl Field {
         let entry = name.split_once('.').filter(|(map, _)| columns.contains(&format!("{map}.<key>")));
         let place = match (name, entry) {
             (_, Some((map, key))) => Place::Entries(vec![format!("{map}.{}", unquoted(key))]),
+            _ if fields::value_sql(table, name).is_some() => Place::Entries(vec![name.to_owned()]),
             ("duration", _) if table == Table::Spans => Place::Duration,
             _ if columns.iter().all(|column| column != name) => Place::Entries(places::of(table, name, &[])),
             ("token", _) => Place::Items("array_distinct(tokens)"),
@@ -61,7 +70,28 @@ impl Field {
             _ => Place::Text(name.to_owned()),
         };
         let is_time = matches!((&place, kind), (Place::Number, Some(DataType::Timestamp(..))));
-        Field { name: name.to_owned(), place, is_time, extractions: Vec::new() }
+        Field { name: name.to_owned(), table, place, is_time, extractions: Vec::new() }
+    }
+
+    /// Lets a name without a prefix also stand for the longer keys that a search finds by it: a row without `route` has
+    /// the value of `http.route`. A measure does not do that by itself, or `amount` would add up `refund.amount` too.
+    #[must_use]
+    pub fn or_longer_keys(mut self) -> Field {
+        if let Place::Entries(entries) = &mut self.place
+            && places::key_of(self.table, &self.name).is_none()
+        {
+            entries.extend(places::by_short_name(self.table, &self.name));
+        }
+        self
+    }
+
+    /// Returns the field as it is read under "By".
+    #[must_use]
+    pub fn for_groups(self) -> Field {
+        match (self.table, self.name.as_str()) {
+            (Table::Metrics, "host") => Field { place: Place::Sender, ..self },
+            _ => self.or_longer_keys(),
+        }
     }
 
     /// Like [`Field::new`], for the rows of a search, which may [`extract`] the field from their text.
@@ -84,7 +114,7 @@ impl Field {
             return Field::new(Table::Messages, name);
         }
         let place = Place::OfReport(unquoted(name.strip_prefix("field.").unwrap_or(name)));
-        Field { name: name.to_owned(), place, is_time: false, extractions: Vec::new() }
+        Field { name: name.to_owned(), table: Table::Messages, place, is_time: false, extractions: Vec::new() }
     }
 
     /// Returns the value that the search extracts from a message's text.
@@ -121,11 +151,15 @@ impl Field {
     }
 
     /// Returns the name under which the rows have the value, given the `known` fields that occur in them. That is
-    /// usually the name itself, but `route`, for example, may become `http.route`. Returns `None` if no row has the
+    /// usually the name itself, but a measure's `ms`, for example, may become `db.ms`. Returns `None` if no row has the
     /// value.
-    pub fn full_name(&self, table: Table, known: &[String]) -> Option<String> {
+    pub fn full_name(&self, known: &[String]) -> Option<String> {
+        let is_there = |entry: &String| places::exists(self.table, entry, known);
         match &self.place {
-            Place::Entries(entries) if !known.contains(&entries[0]) => places::full_name(table, &self.name, known),
+            Place::Entries(entries) if !entries.iter().any(is_there) => {
+                places::full_name(self.table, &self.name, known)
+                    .or_else(|| places::by_short_name(self.table, &self.name).filter(is_there))
+            }
             _ => Some(self.name.clone()),
         }
     }
@@ -147,14 +181,8 @@ impl Field {
             Place::OfReport(column) => identifier(column),
             Place::Duration => "duration_nanos / 1e6".to_owned(),
             Place::Items(list) => format!("unnest({list})"),
-            Place::Entries(entries) => {
-                let read = |entry: &String| match entry.split_once('.') {
-                    Some((map, key)) => format!("{map}[{}]", string(key)),
-                    None => entry.clone(),
-                };
-                let each = Vec::from_iter(entries.iter().map(read)).join(", ");
-                extract::sql(&self.extractions, if entries.len() == 1 { each } else { format!("coalesce({each})") })
-            }
+            Place::Entries(entries) => extract::sql(&self.extractions, first_of(self.table, entries)),
+            Place::Sender => sender_sql(),
         }
     }
 
@@ -206,19 +234,12 @@ impl Field {
 
     /// Returns the search for the rows that have `value`. With `None`, the search finds the rows that lack the field.
     pub fn search(&self, value: Option<&str>) -> String {
-        let lacks = |name: &String| term(name, Operator::NotMatches, "");
         match (&self.place, value) {
-            (Place::Entries(entries), None) => Vec::from_iter(entries.iter().map(lacks)).join(" "),
-            (Place::Entries(entries), Some(value)) => {
-                // The first entry that a row has supplies the value, so a later entry counts only if the earlier ones
-                // are missing (`a!~""`). The number of terms in a filter is limited, so the terms are nested instead of
-                // repeated: `a=1 or (a!~"" and (b=1 or …))`.
-                let from_last = entries.iter().rev().map(|entry| (entry, term(entry, Operator::Equal, value)));
-                from_last.fold(String::new(), |later, (entry, is_here)| match later.is_empty() {
-                    true => is_here,
-                    false => format!("{is_here} or {}", all_of([lacks(entry), later])),
-                })
-            }
+            (Place::Entries(entries), _) => search_first(entries, value),
+            (Place::Sender, _) => match value.and_then(|host| host.strip_suffix(OF_LISTENER)) {
+                Some(listener) => all_of([term("hostname", Operator::Equal, listener), search_first(&HOST_TAGS, None)]),
+                None => search_first(&[&HOST_TAGS[..], &["hostname"]].concat(), value),
+            },
             (Place::Duration, Some(ms)) => format!("duration_nanos={:.0}", 1e6 * ms.parse::<f64>().unwrap_or_default()),
             (Place::Duration, None) => "not duration_nanos>=0".to_owned(),
             (Place::Number, None) => format!("not ({0}>=0 or {0}<0)", self.name),
@@ -228,6 +249,55 @@ impl Field {
             (_, None) => lacks(&self.name),
         }
     }
+}
+
+/// Returns the SQL for the first of `entries` that a row has.
+fn first_of(table: Table, entries: &[impl AsRef<str>]) -> String {
+    let read = |entry: &str| match (fields::value_sql(table, entry), entry.split_once('.')) {
+        (Some(by_name), _) => by_name,
+        (None, Some((map, key))) => vec![format!("{map}[{}]", string(key))],
+        (None, None) => vec![entry.to_owned()],
+    };
+    let mut each = Vec::from_iter(entries.iter().flat_map(|entry| read(entry.as_ref())));
+
+    // A short name prefers its own key anyway, and a single call can be computed on a dictionary of values.
+    if let [_, last] = entries
+        && fields::value_sql(table, last.as_ref()).is_some()
+    {
+        each.remove(0);
+    }
+    if each.len() == 1 { each.concat() } else { format!("coalesce({})", each.join(", ")) }
+}
+
+/// Returns the SQL for the host that sent a metric, or else for the listener that received it.
+///
+/// The column `hostname` has the sender of an OTLP point, whose tag `host` rather names a host that was called. For a
+/// statsd line, the column has the listener. Only the tags tell a series' protocol: OTLP names a scope or a service.
+fn sender_sql() -> String {
+    format!(
+        "coalesce(case when tags['otel.scope.name'] is not null then nullif(hostname, '') end, {}, \
+         case when tags['service.name'] is null and hostname != '' then concat(hostname, {}) end, nullif(hostname, ''))",
+        first_of(Table::Metrics, &HOST_TAGS),
+        string(OF_LISTENER)
+    )
+}
+
+fn lacks(name: &str) -> String {
+    term(name, Operator::NotMatches, "")
+}
+
+/// Returns the search for the rows in which the first of `entries` has `value`, or that have none of them.
+fn search_first(entries: &[impl AsRef<str>], value: Option<&str>) -> String {
+    let entries = entries.iter().map(AsRef::as_ref);
+    let Some(value) = value else { return Vec::from_iter(entries.map(lacks)).join(" ") };
+
+    // A later entry counts only if the earlier ones are missing (`a!~""`). The number of terms in a filter is limited,
+    // so the terms are nested instead of repeated: `a=1 or (a!~"" and (b=1 or …))`.
+    let from_last = entries.rev().map(|entry| (entry, term(entry, Operator::Equal, value)));
+    from_last.fold(String::new(), |later, (entry, is_here)| match later.is_empty() {
+        true => is_here,
+        false => format!("{is_here} or {}", all_of([lacks(entry), later])),
+    })
 }
 
 /// Removes the quotes that auto-completion puts around an unusual key.

@@ -18,7 +18,8 @@ use metlog_model::sql::{identifier, string};
 use metlog_model::time::SECOND;
 use metlog_read::filter::Filter;
 
-pub(super) const KEYS: &[&str] = &["of", "filter", "user", "step", "within", "previous", "by", "left", "group"];
+pub(super) const KEYS: &[&str] =
+    &["of", "filter", "user", "step", "among", "within", "previous", "by", "left", "group"];
 /// The most steps in a funnel, which is the limit of the SQL function `funnel_steps`.
 pub const STEPS_MAX: usize = 8;
 /// The end of the time range in µs.
@@ -33,6 +34,8 @@ pub struct Funnel {
     pub user: Field,
     /// The search for each step, in order. There are at least two steps.
     pub steps: Vec<Filter>,
+    /// The search that a user's first step must also match. It chooses users as a value of `by` does.
+    pub among: Filter,
     /// The most seconds that may pass between the first step and any later step.
     pub within: i64,
     /// The name of the earlier period that is shown too, if any.
@@ -60,8 +63,10 @@ impl Funnel {
         let within = keys.seconds("within")?.unwrap_or(DAY_SECONDS);
         // A user must be in exactly one group, so a list such as `token` cannot group a funnel. Such a key may be left
         // over from another kind of chart, and is ignored.
-        let by = keys.get("by").map(|name| Field::from_chart(keys, &events.filter, name)).filter(|by| !by.is_list());
+        let by = keys.get("by").map(|name| Field::from_chart(keys, &events.filter, name).for_groups());
+        let by = by.filter(|by| !by.is_list());
         Ok(Funnel {
+            among: keys.filter("among", table)?,
             previous: keys.previous()?,
             left: keys.number("left", steps.len() - 1)?,
             group: keys.get("group").filter(|_| by.is_some()).map(str::to_owned),
@@ -79,10 +84,11 @@ impl Funnel {
         let narrowed =
             self.by.as_ref().zip(self.group.as_ref()).map(|(by, value)| format!(" with {} {value}", by.name));
         let by = self.by.as_ref().map(|by| format!(" by {}", by.name));
-        self.events.titled(&match self.left {
+        let title = self.events.titled(&match self.left {
             Some(step) => format!("Users{} who left after {}", narrowed.unwrap_or_default(), steps[step - 1]),
             None => format!("Funnel {}{}", steps.join(" → "), by.unwrap_or_default()),
-        })
+        });
+        if self.among.is_all() { title } else { format!("{title}, starting with {}", in_words(&self.among)) }
     }
 
     /// Returns the query for an alert: the percentage of users who took all steps, among the users whose time limit ran
@@ -162,10 +168,17 @@ impl Funnel {
         let bits = bits.map(|(at, step)| format!("case when {step} then {} else 0 end", 1 << at));
         let mut of_event = String::new();
         let mut of_user = String::new();
+        let mut having = "";
+        if self.by.is_some() || !self.among.is_all() {
+            of_event += &format!(",\n         case when {} then timestamp end as started", conditions[0]);
+        }
         if let Some(by) = &self.by {
-            of_event +=
-                &format!(",\n         {} as key, case when {} then timestamp end as started", by.text(), conditions[0]);
+            of_event += &format!(", {} as key", by.text());
             of_user += ", arg_min(key, started) as key";
+        }
+        if !self.among.is_all() {
+            of_event += &format!(", case when {} then 1 else 0 end as is_among", self.among.to_sql());
+            having = " having arg_min(is_among, started) = 1";
         }
         if self.left.is_some() {
             of_event += &format!(",\n         {} as name, timestamp", self.user.text());
@@ -175,7 +188,7 @@ impl Funnel {
             "with events as (\n  select {who} as who, cast(timestamp as bigint) * 256\n         \
              + ({bits}) as event{of_event}\n  from {rows} and ({any})),\n\
              histories as (\n  select array_agg(event) filter (where who is not null) as history{of_user} \
-             from events group by who)",
+             from events group by who{having})",
             who = self.user.user_hash(),
             bits = Vec::from_iter(bits).join("\n          | "),
             rows = self.events.between(start, end),

@@ -45,8 +45,8 @@ pub struct Column {
     pub is_total: bool,
     /// True if the values of several groups can be added to get the value of all their rows, and so can be stacked.
     pub adds_up: bool,
-    /// True if a bucket has no value until the bucket is over.
-    pub waits_for_bucket: bool,
+    /// True if a bucket without rows is not known to be 0 until its first window has arrived.
+    pub waits_for_window: bool,
     /// True if the values are times, in µs.
     pub is_time: bool,
     /// The search that narrows the chart's rows to this column's rows. Empty if the column uses all rows.
@@ -131,8 +131,8 @@ impl Grouped {
         } else if keys.get("part").or(keys.get("whole")).is_some() {
             return Err(InvalidChart::new("kind", "must be ratio for a chart with a part or a whole"));
         }
-        let mut by =
-            Vec::from_iter(keys.at_most("by", 2)?.iter().map(|name| Field::from_chart(keys, &events.filter, name)));
+        let field = |name: &String| Field::from_chart(keys, &events.filter, name).for_groups();
+        let mut by = Vec::from_iter(keys.at_most("by", 2)?.iter().map(field));
         by.dedup_by(|one, two| one.name == two.name);
         let show = keys.one_of("show", &[("time", Show::Time), ("top", Show::Top), ("number", Show::Number)])?;
         // A chart over time shows fewer groups by default, since more than 8 lines would have to share colours.

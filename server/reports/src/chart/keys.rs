@@ -61,7 +61,7 @@ fn without_number(name: &str) -> &str {
 /// True for the name of a form's field that holds a search.
 pub fn is_search(name: &str) -> bool {
     let key = without_number(name);
-    ["filter", "find", "part", "whole", "step", "first", "again"].contains(&key)
+    ["filter", "find", "part", "whole", "step", "among", "first", "again"].contains(&key)
         || MEASURE_KEYS.iter().any(|[.., only]| *only == key)
 }
 

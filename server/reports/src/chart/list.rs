@@ -78,7 +78,8 @@ impl List {
         let names = [TIME].into_iter().chain(chosen.split(',').map(str::trim)).filter(|name| !name.is_empty());
         // On a page, `details` shows some of a message's fields. The query has all of them instead.
         let columns = distinct(names.map(|name| if name == "details" { "fields" } else { name }).map(str::to_owned));
-        let events = Events { source: Source::Logs, report: None, filter: keys.filter("filter", Table::Messages)? };
+        let filter = keys.filter("filter", Table::Messages)?;
+        let events = Events { source: Source::Logs, report: None, filter, kinds: None };
         Ok(List { events, columns, order: Order::from_text(keys.get("sort").unwrap_or_default()) })
     }
 

@@ -75,12 +75,13 @@ impl Metric {
         if show == Show::Heat && !["timer", "histogram"].contains(&kind) {
             return Err(InvalidChart::new("show", "a heat map needs a timer or a histogram"));
         }
+        let by = keys.at_most("by", 1)?.first().filter(|_| show != Show::Heat);
         Ok(Metric {
             kind: kind.to_owned(),
             names: keys.all("name").to_vec(),
             statistics: Statistic::from_keys(keys, kind)?,
             filter: keys.filter("find", Table::Metrics)?,
-            by: keys.at_most("by", 1)?.first().filter(|_| show != Show::Heat).map(|name| Metric::field(name)),
+            by: by.map(|name| Metric::field(name).for_groups()),
             every: keys.every()?,
             is_filled: keys.one_of("gaps", &[("gap", false), ("zero", true)])?,
             is_in_ms: keys.is_set("milliseconds")?,
@@ -136,7 +137,7 @@ impl Metric {
             Column {
                 is_total: self.is_filled || self.kind == "set" || (self.kind != "gauge" && statistic.is_total()),
                 adds_up: statistic.is_total(),
-                waits_for_bucket: *statistic == Statistic::Rate && !self.is_scraped,
+                waits_for_window: *statistic == Statistic::Rate && !self.is_scraped,
                 ..Column::new(statistic.name(), &unit)
             }
         };
@@ -165,9 +166,6 @@ impl Metric {
         let Some(by) = &self.by else { return "name".to_owned() };
         let value = match by.name.as_str() {
             "service" => SERVICE.to_owned(),
-            // `host` means the host that sent the metric. A tag `host` often names the host that was called instead,
-            // and is selected with `by = "tag:host"`.
-            "host" => "hostname".to_owned(),
             "hostname" => "tags['hostname'], hostname".to_owned(),
             _ => by.text(),
         };
@@ -204,9 +202,9 @@ impl Metric {
             return format!("sketch_merge({sketch}) as sketch");
         }
         let value = |statistic: &Statistic| match statistic {
-            Statistic::Rate | Statistic::Count => statistic.sql(),
-            _ if self.is_in_ms => format!("{} * {UNIT_MS}", statistic.sql()),
-            _ => statistic.sql(),
+            Statistic::Rate | Statistic::Count => statistic.sql(&self.kind),
+            _ if self.is_in_ms => format!("{} * {UNIT_MS}", statistic.sql(&self.kind)),
+            _ => statistic.sql(&self.kind),
         };
         Vec::from_iter(self.statistics.iter().map(|it| format!("{} as \"{}\"", value(it), it.name()))).join(", ")
     }
@@ -262,21 +260,22 @@ impl Metric {
         )
     }
 
-    /// Returns a query with a row for each of the chart's metrics, whose column `seconds` has the usual length of its
-    /// windows. Returns `None` if the chart shows no count or sum, so that this length does not matter.
+    /// Returns a query like [`Metric::units_sql`], whose further column `seconds` has the usual length of the windows.
+    /// Returns `None` if the chart shows no count or sum over time, so that this length does not matter.
     ///
     /// The query is fast if it can read rollups, but a rollup keeps only the longest of its windows. So the query takes
     /// the longest window of each minute or hour, and then the median of these.
     pub fn windows_sql(&self, range: &Range, now: Micros) -> Option<String> {
         let period = if range.end - range.start < DAY { "minute" } else { "hour" };
         let sql = format!(
-            "select binned_quantile(longest, 0.5, 1) as seconds \
-             from (select name, date_trunc('{period}', timestamp), max(window_seconds) as longest \
-               from metrics where {} and {} group by 1, 2) group by name",
+            "select name, unit, binned_quantile(longest, 0.5, 1) as seconds \
+             from (select name, tags['unit'] as unit, date_trunc('{period}', timestamp), max(window_seconds) as longest \
+               from metrics where {} and {} group by 1, 2, 3) group by 1, 2 order by 1, 2 limit 100",
             overlapping(range, now),
             self.condition(None)
         );
-        (self.kind != "gauge" && self.statistics.iter().any(Statistic::is_total)).then_some(sql)
+        let has_total = self.kind != "gauge" && self.statistics.iter().any(Statistic::is_total);
+        (has_total && self.show != Show::Number).then_some(sql)
     }
 
     /// Returns the query for an alert. A line without rows in the time range gets 0 as its count, rate or sum, instead

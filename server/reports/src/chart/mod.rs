@@ -123,9 +123,10 @@ impl Description {
         Description::from_keys(&self.keys.clone().with(key, value))
     }
 
-    /// Returns the key of the search that selects the chart's rows, or `None` if this kind of chart has no search.
+    /// Returns the key of the search that narrows the chart, or `None` if this kind of chart has no search. A funnel
+    /// and retention are narrowed by how a user starts, since the user's later rows often lack the field.
     pub fn search_key(&self) -> Option<&'static str> {
-        ["filter", "find"].into_iter().find(|key| self.known_keys.contains(key))
+        ["among", "first", "filter", "find"].into_iter().find(|key| self.known_keys.contains(key))
     }
 
     /// Returns the same chart, limited to the rows that also match `more`. Returns `None` if the chart cannot apply

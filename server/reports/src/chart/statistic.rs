@@ -115,12 +115,14 @@ impl Statistic {
         matches!(self, Statistic::Rate | Statistic::Count | Statistic::Sum)
     }
 
-    /// Returns the SQL aggregate over a bucket's rows, which is null where the statistic is undefined. A rate is
-    /// returned as a count, which the caller divides by the time.
-    pub(super) fn sql(&self) -> String {
+    /// Returns the SQL aggregate over a bucket's rows of this `kind`, which is null where the statistic is undefined. A
+    /// rate is returned as a count, which the caller divides by the time.
+    pub(super) fn sql(&self, kind: &str) -> String {
         let mean = "sum(scaled(sum, count, samples)) / nullif(sum(count), 0)";
         match self {
             Statistic::Rate | Statistic::Count => "sum(count)".to_owned(),
+            // Like its count, a timer's sum includes the calls that sampling left out.
+            Statistic::Sum if kind == "timer" => "coalesce(sum(scaled(sum, count, samples)), sum(sum))".to_owned(),
             Statistic::Sum => "sum(sum)".to_owned(),
             Statistic::Mean => format!("coalesce({mean}, avg(value))"),
             Statistic::Min => format!("min(coalesce(min, value, {}))", extreme_of_row(0)),
@@ -155,7 +157,7 @@ mod tests {
             assert_eq!(Statistic::read(name).unwrap().name(), name);
         }
         assert_eq!(
-            Statistic::read("p99.9").unwrap().sql(),
+            Statistic::read("p99.9").unwrap().sql("timer"),
             "sketch_quantile(sketch_merge(sketch), 0.9990000000000001)"
         );
         for wrong in ["", "p", "p101", "p-1", "pNaN", "p1e1", "median", "p0.00000000001", "p5'"] {

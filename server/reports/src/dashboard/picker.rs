@@ -52,7 +52,7 @@ fn choices_query(field: &str, reports: &[Report]) -> String {
     };
     let of_table = |table: Table, name: &str| {
         let rows = if table == Table::Metrics { SERIES } else { table.name() };
-        select(&Field::new(table, name).text(), rows, table.definition().time)
+        select(&Field::new(table, name).or_longer_keys().text(), rows, table.definition().time)
     };
     // The union adds the column to a report that lacks it.
     let of_report = |name: &str| {

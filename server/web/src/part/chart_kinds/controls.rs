@@ -210,6 +210,8 @@ impl<'c> Controls<'c> {
                 (self.input("User field", "user", Takes::Field, "user"))
                 (self.input("Within", "within", Takes::Text, "1d"))
                 (self.input("By", "by", Takes::Field, "a field of step 1"))
+                // A dashboard's picker sets this key, and the user can clear it.
+                @if self.keys.get("among").is_some() { (self.input("Starting with", "among", Takes::Search, "anything")) }
                 @if self.place != Place::Alert { (self.select("Compare with", "previous", &COMPARISONS)) }
             }
         }

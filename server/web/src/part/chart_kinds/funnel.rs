@@ -131,7 +131,8 @@ impl Drawing<'_> {
         let table = ScrollTable::new("Funnel", "bars ranked funnel").texts(["step"]).numbers(headings);
         table.cells(html! { th aria-hidden="true" {} }).show(
             html! { @for (at, step) in self.funnel.steps.iter().enumerate() { tr {
-                @let search = all_of([events.filter.to_string(), step.to_string()]);
+                @let among = if at == 0 { self.funnel.among.to_string() } else { String::new() };
+                @let search = all_of([events.filter.to_string(), step.to_string(), among]);
                 @let link = described::rows(self.request, events, &search);
                 th scope="row" { (link_to(link.clone(), visible(&in_words(step)))) }
                 td.n { (grouped(users[at])) }

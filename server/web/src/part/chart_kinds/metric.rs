@@ -60,8 +60,12 @@ pub(super) async fn draw(reader: Reader<'_>, look: &Look) -> Result<Html, ViewEr
     // The table below the chart (see `ends`) has each series' value over the whole range. That takes a second query
     // without buckets, since a percentile, for example, cannot be computed from the points.
     let has_ends = is_sent && every.is_some() && look.form == Form::Auto;
-    let of_range = async { if has_ends { read(reader, None).await.map(Some) } else { Ok(None) } };
-    let (Read { mut table, is_truncated, warnings }, whole) = futures::try_join!(read(reader, every), of_range)?;
+    let mut current = metric.clone();
+    current.previous = None;
+    let current = Reader { metric: &current, ..reader };
+    let of_range = async { if has_ends { read(current, &survey, None).await.map(Some) } else { Ok(None) } };
+    let (Read { mut table, is_truncated, warnings }, whole) =
+        futures::try_join!(read(reader, &survey, every), of_range)?;
     set_units(&mut table, chart, &survey, &look.style.unit);
     let drawing = Drawing::new(request, &table, look, 0..table.columns.len())?;
     let warnings = html! { @for warning in warnings { p.banner.warn { (visible(&warning)) } } };
@@ -106,6 +110,9 @@ fn notes(metric: &Metric, is_sent: bool) -> Html {
             "A series counts from its first sample, and again after over an hour without one. "
             "What it had counted by then is left out."
         } }
+        @if is_sent && metric.by.as_ref().is_some_and(|by| by.name == "host") { p.note {
+            "A statsd line names its sender only by a tag such as " code { "host" } ". Other lines count for their listener."
+        } }
         @if metric.kind == "set" {
             p.note { "A set counts distinct values within each flush interval, not across them." }
         }
@@ -144,8 +151,8 @@ fn set_units(table: &mut ChartTable, chart: &Description, survey: &Survey, chose
 /// Reads the table for a download. Fails if there are too many rows, because a file cannot carry a warning.
 pub(super) async fn all(reader: Reader<'_>) -> Result<ChartTable, ViewError> {
     let Reader { request, chart, metric, .. } = reader;
-    let every = Survey::read(request, chart).await?.buckets(metric, &request.range);
-    let read = read(reader, every).await?;
+    let survey = Survey::read(request, chart).await?;
+    let read = read(reader, &survey, survey.buckets(metric, &request.range)).await?;
     if read.is_truncated {
         return Err(ViewError::new(format!("The chart has {ROWS_MAX} points or more. Choose longer buckets.")));
     }
@@ -160,7 +167,8 @@ struct Read {
 }
 
 /// Reads the table, in buckets of `every` seconds if given.
-async fn read(Reader { request, chart, metric, shift }: Reader<'_>, every: Option<i64>) -> Result<Read, ViewError> {
+async fn read(reader: Reader<'_>, survey: &Survey, every: Option<i64>) -> Result<Read, ViewError> {
+    let Reader { request, chart, metric, shift } = reader;
     let scraped = if let Kind::Scraped(scraped) = &chart.kind { Some(scraped) } else { None };
     let link = |series: Option<&str>| match scraped {
         Some(_) => request.link_with_range("/explore", &[chart.statement(&request.range, request.now).pair()]),
@@ -177,6 +185,11 @@ async fn read(Reader { request, chart, metric, shift }: Reader<'_>, every: Optio
     let empty = ChartTable::new(request, every, metric.previous, shift);
     let keys = vec!["series".to_owned()];
     let mut table = ChartTable { title: chart.title(), keys, columns: chart.columns(), link: link(None), ..empty };
+    if let Some(buckets) = &mut table.buckets {
+        // A bucket that is over has had its windows. The running one has had one after twice a window's length.
+        let running = request.calendar().start(buckets.seconds, request.now);
+        buckets.reported = (request.now - 2 * survey.window()).max(running - 1);
+    }
     // Without grouping, each metric has exactly one line. Add these lines now, so that a count or a sum shows 0 even if
     // the query finds no rows.
     let mut ranks = HashMap::new();

@@ -60,30 +60,32 @@ pub(super) async fn scraped(
     Ok(points)
 }
 
-/// A unit in which a metric is sent. This is a row of [`Metric::units_sql`].
+/// A unit in which a metric is sent. This is a row of [`Metric::windows_sql`] or of [`Metric::units_sql`].
 #[derive(Deserialize)]
 struct Sent {
     name: String,
     unit: String,
+    /// The usual length of the windows, if that matters.
+    seconds: Option<f64>,
 }
 
 /// In which units, and how often, a chart's metrics are sent. Empty if the chart is not of sent metrics.
 #[derive(Default)]
 pub(super) struct Survey {
     units: Vec<Sent>,
-    /// The longest of the metrics' usual windows, or 0 if that does not matter.
-    window_seconds: f64,
 }
 
 impl Survey {
     pub(super) async fn read(request: &RequestContext, chart: &Description) -> Result<Survey, ViewError> {
         let Kind::Metric(metric) = &chart.kind else { return Ok(Survey::default()) };
-        let units = request.query(&metric.units_sql(&request.range, request.now)).await?.parse()?;
-        let windows = match metric.windows_sql(&request.range, request.now) {
-            Some(sql) => request.query(&sql).await?.numbers(&["seconds".to_owned()]),
-            None => Vec::new(),
-        };
-        Ok(Survey { units, window_seconds: windows.into_iter().flatten().flatten().fold(0.0, f64::max) })
+        let (range, now) = (&request.range, request.now);
+        let sql = metric.windows_sql(range, now).unwrap_or_else(|| metric.units_sql(range, now));
+        Ok(Survey { units: request.query(&sql).await?.parse()? })
+    }
+
+    /// Returns the longest of the metrics' usual windows.
+    pub(super) fn window(&self) -> Micros {
+        (1e6 * self.units.iter().filter_map(|it| it.seconds).fold(0.0, f64::max)) as Micros
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -103,7 +105,7 @@ impl Survey {
     pub(super) fn buckets(&self, metric: &Metric, range: &Range) -> Option<i64> {
         // `bucket_seconds` rounds up to a round length. Take a tenth off first, so that a window of 60.1 s, which
         // closed a little late, still gives buckets of one minute.
-        let least = Range::from_instants(0, (0.9 * 1e6 * self.window_seconds) as Micros).bucket_seconds(1);
+        let least = Range::from_instants(0, self.window() / 10 * 9).bucket_seconds(1);
         metric.buckets(range).map(|seconds| seconds.max(least))
     }
 }

@@ -56,6 +56,8 @@ pub(super) struct Buckets {
     pub(super) earlier: Vec<Option<Micros>>,
     /// The start of the bucket that contains the present.
     present: Micros,
+    /// A bucket that began by this time has had a whole window of a sent metric, if the metric is being sent.
+    pub(super) reported: Micros,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -96,7 +98,7 @@ impl ChartTable {
             };
             let starts = request.bucket_starts(seconds);
             let present = request.calendar().start(seconds, request.now);
-            Buckets { seconds, earlier: starts.iter().map(earlier).collect(), starts, present }
+            Buckets { seconds, earlier: starts.iter().map(earlier).collect(), starts, present, reported: present }
         });
         ChartTable { buckets, previous, previous_name: previous_name.unwrap_or_default(), ..ChartTable::default() }
     }
@@ -146,12 +148,12 @@ impl ChartTable {
         if let Some(values) = line.cells[period].get(&bucket) {
             return values[column];
         }
-        // There is no cell. A total is then 0, provided that its bucket exists and has begun. In a column that shows
-        // only finished buckets, the bucket must also have ended.
+        // There is no cell. A total is then 0, provided that its bucket exists and has begun. A rate of sent metrics
+        // would then seem to fall at the start of each bucket, so it waits until a window is due.
         let exists = match &self.buckets {
             None => period == CURRENT || self.previous.is_some(),
             Some(buckets) if period == PREVIOUS => buckets.earlier.get(bucket).is_some_and(Option::is_some),
-            Some(buckets) if self.columns[column].waits_for_bucket => buckets.starts[bucket] < buckets.present,
+            Some(buckets) if self.columns[column].waits_for_window => buckets.starts[bucket] <= buckets.reported,
             Some(buckets) => buckets.starts[bucket] <= buckets.present,
         };
         (exists && self.columns[column].is_total).then_some(0.0)

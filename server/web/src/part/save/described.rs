@@ -55,9 +55,15 @@ pub(crate) fn address(request: &RequestContext, keys: &Keys) -> String {
 /// Returns the URL of the rows of a chart's source that match a search, or `None` if the search exceeds the limits of a
 /// filter.
 pub(crate) fn rows(request: &RequestContext, events: &Events, search: &str) -> Option<String> {
-    match &events.report {
-        Some(report) => Some(report_in_explore(request, report, &Filter::parse_own_columns(search).ok()?.to_sql())),
-        None => stored_rows(request, events.source, search),
+    let table = events.source.table();
+    match (&events.report, &events.kinds) {
+        (Some(report), _) => {
+            Some(report_in_explore(request, report, &Filter::parse_own_columns(search).ok()?.to_sql()))
+        }
+        (None, Some(kinds)) => {
+            Some(in_explore(request, table, &format!("{kinds} and ({})", Filter::parse(table, search).ok()?.to_sql())))
+        }
+        (None, None) => stored_rows(request, events.source, search),
     }
 }
 

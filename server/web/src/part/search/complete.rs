@@ -3,6 +3,7 @@
 //!
 //! A *field* is a key in a map column, and its full name has that column as a *prefix*: `fields.user` in messages, or
 //! `attributes.user` in spans. Users usually type only the short name, `user`.
+use super::choices;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use axum::Json;
@@ -19,6 +20,7 @@ use metlog_reports::report::Report;
 use metlog_reports::saved::Library;
 use metlog_reports::statement::Language;
 use std::collections::HashSet;
+use std::time::Duration;
 
 /// How many of the newest rows are sampled for field names and values.
 pub(super) const SAMPLE: usize = 10_000;
@@ -28,6 +30,8 @@ pub(super) const FIELDS_MAX: usize = 5_000;
 const OFFERED_MAX: usize = 30;
 /// The length of the longest value that is offered, in characters.
 const VALUE_MAX: usize = 200;
+/// How long the whole time range is read for rare completions, if the newest rows have given some, and if they have not.
+const RARE_TIMES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 
 /// Returns the map columns to look in for a field that was typed without a prefix.
 fn maps(table: Table) -> Vec<String> {
@@ -68,9 +72,13 @@ pub(super) async fn fields_where(
 }
 
 /// Serves completions in filter syntax. `?table=messages&prefix=ser` lists field names, and adding `field=service`
-/// lists that field's values. With `of`, they are those of a report's rows. `?table=reports` lists the reports.
+/// lists that field's values. With `of`, they are those of a report's rows. `?table=reports` lists the reports,
+/// and `?choices=QUERY` those choices of a parameter that contain the prefix, as they are.
 pub(crate) async fn offer(library: Library, request: RequestContext) -> Result<Json<Vec<String>>, ViewError> {
     let prefix = request.get("prefix").unwrap_or_default().to_lowercase();
+    if let Some(query) = request.get("choices") {
+        return Ok(Json(choices::containing(&request, query, &prefix).await?.into_iter().take(OFFERED_MAX).collect()));
+    }
     if request.get("table") == Some("reports") {
         return Ok(Json(sources(&request, &library, &prefix).await));
     }
@@ -80,11 +88,31 @@ pub(crate) async fn offer(library: Library, request: RequestContext) -> Result<J
 
     let table = Table::from_name(request.get("table").unwrap_or_default()).filter(|table| !maps(*table).is_empty());
     let table = table.ok_or_else(|| ViewError::new("table must be messages, spans or metrics\n"))?;
-    let offered = match request.get("field") {
-        Some(field) => values(&request, table, field, &prefix).await,
-        None => names(&request, table, &prefix).await,
-    };
-    Ok(Json(offered?.into_iter().take(OFFERED_MAX).collect()))
+    let (request, prefix) = (&request, prefix.as_str());
+    let offered = with_rare(move |newest| async move {
+        match request.get("field") {
+            Some(field) => values(request, table, field, prefix, newest).await,
+            None => names(request, table, prefix, newest).await,
+        }
+    });
+    offered.await.map(Json)
+}
+
+/// Returns the completions that `read` finds in the newest rows. If that leaves room, those of the whole time range
+/// follow, unless reading it takes too long for somebody who is typing.
+async fn with_rare<F>(read: impl Fn(Option<usize>) -> F) -> Result<Vec<String>, ViewError>
+where
+    F: Future<Output = Result<Vec<String>, ViewError>>,
+{
+    let mut offered = read(Some(SAMPLE)).await?;
+    if offered.len() < OFFERED_MAX
+        && let Ok(Ok(mut all)) = tokio::time::timeout(RARE_TIMES[usize::from(offered.is_empty())], read(None)).await
+    {
+        all.retain(|it| !offered.contains(it));
+        offered.extend(all);
+    }
+    offered.truncate(OFFERED_MAX);
+    Ok(offered)
 }
 
 /// Returns the names of the reports that may have rows for a chart.
@@ -109,17 +137,26 @@ async fn of_report(request: &RequestContext, report: &str, prefix: &str) -> Resu
     };
     let rows =
         format!("select cast({} as varchar) as v, timestamp from {}", identifier(column), rows_of_report(report));
-    let values = request.query_over(frequent_values(&rows, "timestamp", prefix), &request.range).await?;
-    Ok(values.texts().iter().map(|value| quoted(value)).collect())
+    let rows = rows.as_str();
+    with_rare(move |newest| async move {
+        let values = request.query_over(frequent_values(rows, "timestamp", prefix, newest), &request.range).await?;
+        Ok(values.texts().iter().map(|value| quoted(value)).collect())
+    })
+    .await
 }
 
 /// Returns the names of the columns and fields in which a dot-separated part starts with `prefix`. For example, `sta`
 /// finds both `status` and `http.status_code`.
-async fn names(request: &RequestContext, table: Table, prefix: &str) -> Result<Vec<String>, ViewError> {
+async fn names(
+    request: &RequestContext,
+    table: Table,
+    prefix: &str,
+    newest: Option<usize>,
+) -> Result<Vec<String>, ViewError> {
     let columns = filter::names(table);
     let mut names: Vec<String> = columns.iter().filter(|name| !name.ends_with("<key>")).cloned().collect();
     names.extend((table == Table::Spans).then(|| "duration".to_owned()));
-    for field in fields(request, table, Some(SAMPLE)).await? {
+    for field in fields(request, table, newest).await? {
         let Some((map, key)) = field.split_once('.') else { continue };
         let is_plain =
             key.starts_with(char::is_alphabetic) && key.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
@@ -140,7 +177,13 @@ async fn names(request: &RequestContext, table: Table, prefix: &str) -> Result<V
 }
 
 /// Returns a field's most frequent values that start with `prefix`.
-async fn values(request: &RequestContext, table: Table, field: &str, prefix: &str) -> Result<Vec<String>, ViewError> {
+async fn values(
+    request: &RequestContext,
+    table: Table,
+    field: &str,
+    prefix: &str,
+    newest: Option<usize>,
+) -> Result<Vec<String>, ViewError> {
     let is_column = filter::names(table).iter().any(|name| name == field);
     let value = match field {
         "severity" | "level" if table == Table::Messages => {
@@ -153,22 +196,24 @@ async fn values(request: &RequestContext, table: Table, field: &str, prefix: &st
         _ if is_column && label_columns::of(table).contains(&field) => field.to_owned(),
         _ if is_column => return Ok(Vec::new()),
         _ => {
-            let known = fields(request, table, Some(SAMPLE)).await?;
-            // Looking for the values of a field that does not exist would read the whole range.
-            let Some(name) = places::full_name(table, field, &known) else { return Ok(Vec::new()) };
-            Field::new(table, &name).text()
+            let own = Field::new(table, field).or_longer_keys().text();
+            // A search for another system's name, such as `app`, also compares metlog's column.
+            let ours = places::full_name(table, field, &[]).filter(|it| label_columns::of(table).contains(&&**it));
+            ours.map_or(own.clone(), |column| format!("coalesce({own}, cast({column} as varchar))"))
         }
     };
     let time = table.definition().time;
     let rows = format!("select {value} as v, {time} from {} where {}", table.name(), request.range.condition(time));
-    Ok(request.query(&frequent_values(&rows, time, prefix)).await?.texts().iter().map(|value| quoted(value)).collect())
+    let values = request.query(&frequent_values(&rows, time, prefix, newest)).await?;
+    Ok(values.texts().iter().map(|value| quoted(value)).collect())
 }
 
-/// Returns the query for the most frequent values that start with `prefix`, in the column `v` of the newest `rows`.
-fn frequent_values(rows: &str, time: &str, prefix: &str) -> String {
+/// Returns the query for the most frequent values that start with `prefix`, in the column `v` of `rows`. `newest` limits
+/// how many such rows are counted.
+fn frequent_values(rows: &str, time: &str, prefix: &str, newest: Option<usize>) -> String {
+    let limit = newest.map(|count| format!("order by {time} desc limit {count}")).unwrap_or_default();
     format!(
-        "select v from (select v from ({rows}) \
-           where v != '' and starts_with(lower(v), {}) order by {time} desc limit {SAMPLE}) \
+        "select v from (select v from ({rows}) where v != '' and starts_with(lower(v), {}) {limit}) \
          where length(v) <= {VALUE_MAX} group by v order by count(*) desc, v limit {OFFERED_MAX}",
         string(prefix)
     )

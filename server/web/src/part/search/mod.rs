@@ -1,6 +1,7 @@
 //! The search box for messages, with error messages, removable terms and the generated SQL. The submodules hold the
 //! parts that other search boxes share.
 pub(crate) mod bar;
+pub(crate) mod choices;
 pub(crate) mod complete;
 mod count;
 pub(crate) mod empty;

@@ -1,8 +1,8 @@
-//! Resolves the short field names in a chart's settings to full names, and says which names the chart's rows lack.
+//! Resolves the field names in a chart's settings to full names, and says which names the chart's rows lack.
 //!
-//! Take the key `by=route`. If the rows have only `fields.http.route`, the name `route` resolves to that field. If they
-//! have nothing like it, the name is [`Missing`]. The keys that hold a search, such as `filter`, are written out as
-//! filters, whatever fields the rows have.
+//! Take the key `field=ms`. If the rows have only `fields.db.ms`, the name `ms` resolves to that field. If they have
+//! nothing like it, the name is [`Missing`]. A search and the key `by` find the fields of a short name in each row, so
+//! they mean the same whatever fields the rows have.
 //!
 //! [`metlog_read::places`] has the rules. A name is resolved when it is typed, so that what is saved means the same in
 //! a chart, a file and an alert.
@@ -63,10 +63,16 @@ pub(crate) async fn resolve(request: &RequestContext, keys: &Keys) -> Resolved {
 /// Like [`resolve`], for the keys in a URL. The searches there are already written out, and are left unchanged so that
 /// the URL keeps its meaning.
 pub(crate) async fn resolve_address(request: &RequestContext, keys: &Keys) -> Resolved {
-    let resolved = resolve(request, keys).await;
-    let searches = keys.pairs().filter(|(key, _)| is_of_search(key));
-    let others = resolved.keys.pairs().filter(|(key, _)| !is_of_search(key));
-    Resolved { keys: Keys::new(others.chain(searches)), missing: resolved.missing }
+    // Only another system's name for a column, and the name of a scraped label, can change under `by`.
+    let is_final = |name: &String| places::full_name(keys.table(), name, &[]).is_none_or(|full| full == *name);
+    let has_final_groups = keys.kind() != "scraped" && keys.all("by").iter().all(is_final);
+    let is_kept = |key: &str| is_of_search(key) || (has_final_groups && key == "by");
+
+    let resolved =
+        resolve(request, &Keys::new(keys.pairs().filter(|(key, _)| !has_final_groups || *key != "by"))).await;
+    let kept = keys.pairs().filter(|(key, _)| is_kept(key));
+    let others = resolved.keys.pairs().filter(|(key, _)| !is_kept(key));
+    Resolved { keys: Keys::new(others.chain(kept)), missing: resolved.missing }
 }
 
 /// Renders a warning for each field that a chart measures or groups by, and that none of its rows has.
@@ -170,7 +176,7 @@ fn among(keys: &Keys, known: &[String], are_all: bool) -> Resolved {
                 lacking = typed::missing_names(table, value, known);
             }
         } else if let Some(field) = field_in(keys, key, value).filter(|_| are_all) {
-            match field.full_name(table, known) {
+            match field.full_name(known) {
                 Some(name) if name != field.name => resolved = name,
                 Some(_) => {}
                 None => lacking.push(field.name),
@@ -192,8 +198,10 @@ fn field_in(keys: &Keys, key: &str, value: &str) -> Option<Field> {
     let measure = MEASURE_KEYS.iter().find(|[_, field, _]| *field == key).and_then(|[measure, ..]| keys.get(measure));
     let is_read = match (keys.kind(), key) {
         _ if value.trim().starts_with('$') => false,
-        ("metric" | "scraped", "by") => return Some(Metric::field(value)),
-        ("histogram", "field") | ("funnel" | "retention", "user") | ("measure" | "ratio" | "funnel", "by") => true,
+        ("scraped", "by") => return Some(Metric::field(value)),
+        ("metric", "by") => return Some(Metric::field(value).for_groups()),
+        ("measure" | "ratio" | "funnel", "by") => return Some(Field::new(keys.table(), value).for_groups()),
+        ("histogram", "field") | ("funnel" | "retention", "user") => true,
         _ => measure.is_some_and(|measure| !["count", "rate"].contains(&measure)),
     };
     is_read.then(|| Field::new(keys.table(), value))

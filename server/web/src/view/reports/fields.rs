@@ -1,9 +1,13 @@
 //! Renders a report's parameters as form fields.
+use crate::part::colour::severity_label;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use maud::{Html, html};
 pub(in crate::view) use metlog_reports::report::chosen;
 use metlog_reports::report::{Input, NONE_CHOSEN, Parameter, ParameterType};
+
+/// A menu with more choices than this gets a box for finding them.
+const FEW_CHOICES: usize = 10;
 
 /// Renders the form with a control for each parameter.
 pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, typed: &Input<'_>) -> Html {
@@ -18,7 +22,8 @@ pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, 
                 }
                 button.primary type="submit" { "Show" }
             }
-            @for parameter in parameters { @if let Some(why) = &parameter.unlisted {
+            // If there are only too many choices, the control finds the others.
+            @for parameter in parameters.iter().filter(|it| it.choices.is_empty()) { @if let Some(why) = &parameter.unlisted {
                 p.banner.warn { "Not all choices of " (visible(&parameter.title)) " are listed: " (visible(why)) }
             } }
         }
@@ -32,8 +37,12 @@ pub(in crate::view) fn field(parameter: &Parameter, name: &str, text: &str) -> H
         _ => parameter.choices.iter().map(String::as_str).collect(),
     };
     let title = visible(&parameter.title);
-    // Without a complete list of choices, the user gets a text box instead of a menu.
-    let is_free = choices.is_empty() || parameter.unlisted.is_some();
+    // The query, if it has more choices than are listed. Scripts ask for those that contain what is typed.
+    let more = parameter.query.as_ref().filter(|_| parameter.unlisted.is_some() && !choices.is_empty());
+    let is_free = choices.is_empty() || (more.is_some() && !parameter.is_multiple);
+    // The values of a severity stay numbers, which a panel's SQL compares.
+    let is_severity = parameter.is_from_picker() && parameter.name == "severity";
+    let label = |value: &str| if is_severity { severity_label(value) } else { value.to_owned() };
     let given: Vec<&str> = if parameter.is_multiple { chosen(text).collect() } else { vec![text] };
     if parameter.query.is_some() {
         // Keep offering the chosen values, even if the query no longer returns them.
@@ -43,7 +52,7 @@ pub(in crate::view) fn field(parameter: &Parameter, name: &str, text: &str) -> H
     html! { @match (parameter.is_multiple, is_free) {
         (false, true) => label {
             (title)
-            input name=(name) value=(text) inputmode=[(parameter.kind == ParameterType::Number).then_some("decimal")] autocomplete="off" spellcheck="false";
+            input name=(name) value=(text) inputmode=[(parameter.kind == ParameterType::Number).then_some("decimal")] data-choices=[more] autocomplete="off" spellcheck="false";
         }
         (false, false) => label { (title) select name=(name) { @for choice in choices {
             option value=(choice) selected[choice == text] { @match choice { "true" => "yes", "false" => "no", other => (visible_plain(other)) } }
@@ -53,10 +62,18 @@ pub(in crate::view) fn field(parameter: &Parameter, name: &str, text: &str) -> H
             span.note { (title) }
             input type="hidden" name=(name) value=(NONE_CHOSEN);
             details {
-                summary.button { @if given.is_empty() { "all" } @else { (visible(&given.join(", "))) } }
-                div.choices { @for choice in choices.iter().filter(|choice| !choice.is_empty()) {
-                    label.check { input type="checkbox" name=(name) value=(choice) checked[given.contains(choice)]; (visible(choice)) }
-                } }
+                summary.button {
+                    @if given.is_empty() { "all" } @else { (visible(&Vec::from_iter(given.iter().copied().map(label)).join(", "))) }
+                }
+                div.choices {
+                    @if parameter.query.is_some() && choices.len() > FEW_CHOICES {
+                        input.find type="search" name=(name) data-name=(name) data-more=[more] aria-label={ "Find a value of " (parameter.title) }
+                            placeholder=(if more.is_some() { "type to find more" } else { "type to find" }) autocomplete="off" spellcheck="false";
+                    }
+                    @for choice in choices.iter().filter(|choice| !choice.is_empty()) {
+                        label.check { input type="checkbox" name=(name) value=(choice) checked[given.contains(choice)]; (visible(&label(choice))) }
+                    }
+                }
             }
         }
     } }

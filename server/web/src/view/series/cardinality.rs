@@ -35,10 +35,19 @@ pub(super) async fn show(request: RequestContext) -> Page {
 }
 
 async fn names(request: RequestContext) -> Result<Html, ViewError> {
-    table("name", "series", &read::names(&request).await?, |Counted { name, kind, .. }| {
-        let link = request.link(PATH, &[("name", name)]);
-        html! { a href=(link) { (visible(name)) } " " span.note { (visible(kind)) } }
+    table("name", "series", &read::names(&request).await?, |row| {
+        let Counted { name, kind, .. } = row;
+        let pattern = format!("^{}$", regex::escape(name).replace(r"\*", "[^.]*"));
+        let link = match name.contains('*') {
+            true => request.link(PATH, &[("find", &term("name", Operator::Matches, &pattern))]),
+            false => request.link(PATH, &[("name", name)]),
+        };
+        html! { a href=(link) { (visible(name)) } " " span.note { (visible(kind)) } (family_size(row)) }
     })
+}
+
+fn family_size(row: &Counted) -> Html {
+    html! { @if row.used_in > 1 { " " span.note { "in " (counted(row.used_in, "name")) } } }
 }
 
 async fn tags(request: RequestContext) -> Result<Html, ViewError> {
@@ -49,7 +58,12 @@ async fn tags(request: RequestContext) -> Result<Html, ViewError> {
 }
 
 async fn sample_names(request: RequestContext) -> Result<Html, ViewError> {
-    table("name", "series", &read::sample_names(&request).await?, |row| visible(&row.name))
+    table(
+        "name",
+        "series",
+        &read::sample_names(&request).await?,
+        |row| html! { (visible(&row.name)) (family_size(row)) },
+    )
 }
 
 async fn sample_labels(request: RequestContext) -> Result<Html, ViewError> {

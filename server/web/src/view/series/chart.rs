@@ -1,7 +1,7 @@
 //! Draws the selected metrics, with one chart for each type, since milliseconds and counts cannot share an axis. A
 //! scraped metric gets a chart of its own for each statistic.
 use super::choice::Choice;
-use super::names::{self, Name};
+use super::names::{self, Found, Name};
 use crate::part::block;
 use crate::part::chart_kinds::{self, Look};
 use crate::part::save::described;
@@ -15,8 +15,8 @@ use metlog_reports::chart::{Description, Keys};
 use metlog_reports::number::length;
 use std::collections::BTreeSet;
 
-pub(super) async fn all(request: RequestContext, choice: Choice) -> Result<Html, ViewError> {
-    let names = names::drawn(&request, &choice).await?;
+pub(super) async fn all(request: RequestContext, choice: Choice, found: Found) -> Result<Html, ViewError> {
+    let names = names::drawn(&request, &choice, &found).await?;
     let tags = names::tags(&request, &names).await.unwrap_or_default();
     let mut shown = Vec::new();
     for keys in describe(&choice.keys, &names) {
@@ -54,7 +54,11 @@ fn describe(shared: &Keys, names: &[Name]) -> Vec<Keys> {
 }
 
 async fn one(request: &RequestContext, keys: &Keys) -> Result<Html, ViewError> {
-    let chart = Description::from_keys(&resolve_address(request, keys).await.keys)?;
+    // Only a scraped metric's labels have to be read to know what a name under "By" means.
+    let chart = match keys.kind() {
+        "scraped" => Description::from_keys(&resolve_address(request, keys).await.keys)?,
+        _ => Description::from_keys(keys)?,
+    };
     // A count or a sum per bucket depends on the bucket length, which normally follows the time range. Put the length
     // that is on screen into the keys, so that a report saved from this chart shows numbers of the same size.
     let shown = match chart.buckets(&request.range).filter(|_| chart.is_per_interval()) {
@@ -86,7 +90,7 @@ fn ratios(request: &RequestContext, choice: &Choice, names: &[Name]) -> Html {
         if part.is_scraped {
             return request.here_with(&[("name", &part.name), ("per", &whole.name)]);
         }
-        let by = if by == "host" { "hostname".to_owned() } else { by.replacen("tag:", "tags.", 1) };
+        let by = by.replacen("tag:", "tags.", 1);
         let keys = Keys::new([("kind", "ratio"), ("of", "counters"), ("filter", &choice.text), ("by", &by)]);
         let keys = keys.with("every", request.get("every").unwrap_or_default());
         let [part, whole] = [part, whole].map(|it| term("name", Operator::Equal, &it.name));

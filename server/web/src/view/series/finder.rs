@@ -1,6 +1,6 @@
 //! Lists the names of metrics: as a tree split at dots, or as a flat list if there are few.
 use super::choice::{Choice, NAMES_MAX};
-use super::names::{READ_MAX, found};
+use super::names::{Found, READ_MAX};
 use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -38,18 +38,14 @@ fn level(names: &[(String, String)], under: &str, is_list: bool) -> Level {
     level
 }
 
-pub(super) async fn names(request: RequestContext, choice: Choice) -> Result<Html, ViewError> {
-    let found = found(&request, &choice.filter).await?;
-    let names: Vec<_> = found.into_iter().map(|it| (it.name, it.kind)).collect();
+pub(super) async fn names(request: RequestContext, choice: Choice, found: Found) -> Result<Html, ViewError> {
+    let names: Vec<_> = found.get().await?.iter().map(|it| (it.name.clone(), it.kind.clone())).collect();
     let is_list = names.len() <= LIST_MAX;
     let under = if is_list { "" } else { choice.under.as_str() };
     let level = level(&names, under, is_list);
     if names.is_empty() {
         return Ok(match choice.filter.is_all() {
-            true => block::empty(
-                "No metrics in this time range.",
-                "Send one: echo 'api.time:12|ms' | nc -u -w0 127.0.0.1 8125",
-            ),
+            true => block::empty("No metrics in this time range.", &advice(&request)),
             false => block::empty("No names match.", "Broaden the search, or choose a longer range."),
         });
     }
@@ -64,6 +60,15 @@ pub(super) async fn names(request: RequestContext, choice: Choice) -> Result<Htm
         @if level.branches.len().max(level.leaves.len()) > SHOWN_MAX { p.note { "More than " (SHOWN_MAX) ": search for a part of the name." } }
         @if names.len() >= READ_MAX { (block::truncated(names.len(), None)) }
     })
+}
+
+/// Says how to send a first metric to this server.
+fn advice(request: &RequestContext) -> String {
+    let live = request.site.live.as_ref().filter(|_| !request.rights.is_restricted());
+    match live.and_then(|live| live.snapshot().statsd_command("api.time:12|ms", "127.0.0.1")) {
+        Some(command) => format!("Send one, in bash on the server's host: {command}"),
+        None => "Send one to a listener, with statsd, OpenTelemetry or a client.".to_owned(),
+    }
 }
 
 /// Renders the path from the root of the tree to the prefix `under`, with a link to each level.

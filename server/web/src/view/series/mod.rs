@@ -41,8 +41,9 @@ async fn show(request: RequestContext) -> Page {
         return page;
     }
     page.begin("series");
-    page.later("Chart", chart::all(request.clone(), choice.clone()));
-    page.later("Names", finder::names(request.clone(), choice));
+    let found = names::found(request.clone(), choice.filter.clone());
+    page.later("Chart", chart::all(request.clone(), choice.clone(), found.clone()));
+    page.later("Names", finder::names(request.clone(), choice, found));
     page.if_empty(Searched::new(&request, Table::Metrics, "find").explain());
     page.end();
     page

@@ -1,6 +1,7 @@
 //! Reads the names and tags of the available metrics, both sent (the table `metrics`) and scraped (the table
 //! `samples`). They come from the lists of series, in which each series has one row.
 use super::choice::Choice;
+use crate::partial::SharedQuery;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_engine::SERIES;
@@ -11,13 +12,14 @@ use metlog_reports::chart::scraped_names;
 use metlog_reports::window::{of_kept_gauges, overlapping};
 use serde::Deserialize;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The most names that are read from each table.
 pub(super) const READ_MAX: usize = 20_000;
 /// How many names are drawn if none is selected.
 const FIRST_NAMES: usize = 3;
 /// The most tags that are offered from each table.
-const TAGS_MAX: usize = 50;
+const TAGS_MAX: usize = 1_000;
 
 /// The name and kind of a metric.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -27,6 +29,9 @@ pub(super) struct Name {
     /// True if the metric is in the table `samples`.
     pub(super) is_scraped: bool,
 }
+
+/// The metrics that match the search, which the list and the charts share.
+pub(super) type Found = SharedQuery<Arc<[Name]>>;
 
 fn is_among<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
     format!("name in ({})", Vec::from_iter(names.into_iter().map(|name| string(name))).join(", "))
@@ -48,14 +53,7 @@ async fn most_active(request: &RequestContext, condition: &str) -> Result<Vec<Na
          group by name, kind order by count(*) desc, name limit {FIRST_NAMES}",
         overlapping(&request.range, request.now)
     );
-    let mut names: Vec<Name> = request.query(&sql).await?.parse()?;
-    if names.len() < FIRST_NAMES {
-        let mut silent = sent(request, condition).await?;
-        silent.retain(|name| !names.contains(name));
-        names.extend(silent);
-        names.truncate(FIRST_NAMES);
-    }
-    Ok(names)
+    request.query(&sql).await?.parse()
 }
 
 /// Reads the names of scraped metrics. The list is empty if the filter cannot apply to samples, for example because it
@@ -70,25 +68,42 @@ async fn scraped(request: &RequestContext, filter: &Filter, condition: &str) -> 
 }
 
 /// Reads the metrics that match the search, up to [`READ_MAX`] from each table, sorted by name.
-pub(super) async fn found(request: &RequestContext, filter: &Filter) -> Result<Vec<Name>, ViewError> {
-    let mut names = sent(request, &filter.to_sql()).await?;
-    names.extend(scraped(request, filter, "true").await?);
-    names.sort();
+pub(super) fn found(request: RequestContext, filter: Filter) -> Found {
+    SharedQuery::new(async move {
+        let mut names = sent(&request, &filter.to_sql()).await?;
+        names.extend(scraped(&request, &filter, "true").await?);
+        names.sort();
+        Ok(names.into())
+    })
+}
+
+/// Returns a few metrics that match the search: the most active, then silent gauges, or else scraped ones.
+async fn first(request: &RequestContext, choice: &Choice, found: &Found) -> Result<Vec<Name>, ViewError> {
+    let mut names = most_active(request, &choice.filter.to_sql()).await?;
+    if names.len() < FIRST_NAMES {
+        let found = found.get().await?;
+        let is_scraped = names.is_empty() && found.iter().all(|it| it.is_scraped);
+        let others = found.iter().filter(|it| it.is_scraped == is_scraped && !names.contains(it));
+        let others = Vec::from_iter(others.take(FIRST_NAMES - names.len()).cloned());
+        names.extend(others);
+    }
     Ok(names)
 }
 
 /// Returns the selected metrics in the order of selection, or a few that match the search if none is selected.
-pub(super) async fn drawn(request: &RequestContext, choice: &Choice) -> Result<Vec<Name>, ViewError> {
+pub(super) async fn drawn(request: &RequestContext, choice: &Choice, found: &Found) -> Result<Vec<Name>, ViewError> {
     if choice.names.is_empty() {
-        let mut names = most_active(request, &choice.filter.to_sql()).await?;
-        if names.is_empty() {
-            names.extend(scraped(request, &choice.filter, "true").await?.into_iter().take(FIRST_NAMES));
-        }
-        return Ok(names);
+        return first(request, choice, found).await;
     }
-    let is_chosen = is_among(&choice.names);
-    let mut names = sent(request, &is_chosen).await?;
-    names.extend(scraped(request, &Filter::all(Table::Metrics), &is_chosen).await?);
+
+    // The list usually has the selected metrics. It lacks those that the search rules out, or is too long to have all.
+    let listed = found.get().await.unwrap_or_default();
+    let mut names = Vec::from_iter(listed.iter().filter(|it| choice.names.contains(&it.name)).cloned());
+    if choice.names.iter().any(|name| names.iter().all(|it| it.name != *name)) {
+        let is_chosen = is_among(&choice.names);
+        names = sent(request, &is_chosen).await?;
+        names.extend(scraped(request, &Filter::all(Table::Metrics), &is_chosen).await?);
+    }
     names.sort_by_key(|it| choice.names.iter().position(|name| *name == it.name));
     Ok(names)
 }

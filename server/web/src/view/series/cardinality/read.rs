@@ -8,6 +8,8 @@ use serde::Deserialize;
 
 /// The most rows that each query returns.
 pub(super) const ROWS_MAX: usize = 50;
+/// How many of a name's dot-separated parts are tried as an ID without digits.
+const PARTS_MAX: usize = 6;
 /// The SQL for a string that distinguishes series with the same name.
 const TAGS: &str = "concat(array_to_string(map_keys(tags), ','), '=', array_to_string(map_values(tags), ','))";
 
@@ -21,7 +23,7 @@ pub(super) struct Counted {
     /// The metric's kind. Only the query for names in `metrics` has this column.
     #[serde(default)]
     pub(super) kind: String,
-    /// The number of names that have the tag, or of series that have the label.
+    /// The number of names that have the tag or are in the family, or of series that have the label.
     #[serde(default)]
     pub(super) used_in: u64,
 }
@@ -34,14 +36,36 @@ fn both(request: &RequestContext) -> (String, String) {
     (overlapping(&pinned(start - (end - start), end), request.now), timestamp(start))
 }
 
+/// Returns the query for the names with the most series, given a query for each `name` and `kind` with its series `now`
+/// and `before`.
+///
+/// Names with an ID in them would fill the list, each with one series. So they form a *family*, such as
+/// `session.*.hits`, if more than [`ROWS_MAX`] differ only in one part, or only in the parts that have digits. A name
+/// with more series than its family has names is a source of its own.
+fn in_families(names: &str) -> String {
+    let without_part = |before: usize| format!(r"regexp_replace(name, '^((?:[^.]*[.]){{{before}}})[^.]*', '\1*')");
+    format!(
+        "select name, kind, sum(now) as now, sum(before) as before, count(*) filter (where now > 0) as used_in \
+         from (select case when alike > {ROWS_MAX} and now <= alike then family else name end as name, kind, now, before \
+           from (select *, row_number() over (partition by name, kind order by alike desc, length(family) desc, family) as nth \
+             from (select *, count(*) over (partition by family, kind) as alike \
+               from (select name, kind, now, before, unnest(array_distinct([ \
+                 regexp_replace(name, '[^._]*[0-9][^._]*', '*', 'g'), regexp_replace(name, '^[^.]*[.]', '*.'), {}])) as family \
+                 from ({names})))) \
+           where nth = 1) \
+         group by name, kind order by now desc, name limit {ROWS_MAX}",
+        Vec::from_iter((1..PARTS_MAX).map(without_part)).join(", ")
+    )
+}
+
 pub(super) async fn names(request: &RequestContext) -> Result<ResultSet, ViewError> {
     let (all, start) = both(request);
     let sql = format!(
         "select name, kind, count(distinct id) filter (where timestamp > {start}) as now, \
          count(distinct id) filter (where timestamp <= {start}) as before \
-         from (select name, kind, timestamp, {TAGS} as id from metrics where {all}) group by name, kind order by now desc, name limit {ROWS_MAX}"
+         from (select name, kind, timestamp, {TAGS} as id from metrics where {all}) group by name, kind"
     );
-    request.query(&sql).await
+    request.query(&in_families(&sql)).await
 }
 
 pub(super) async fn tags(request: &RequestContext) -> Result<ResultSet, ViewError> {
@@ -68,11 +92,11 @@ fn sample_series(request: &RequestContext) -> String {
 
 pub(super) async fn sample_names(request: &RequestContext) -> Result<ResultSet, ViewError> {
     let sql = format!(
-        "select name, count(*) filter (where is_now) as now, count(*) filter (where not is_now) as before \
-         from {} group by name order by now desc, name limit {ROWS_MAX}",
+        "select name, '' as kind, count(*) filter (where is_now) as now, count(*) filter (where not is_now) as before \
+         from {} group by name",
         sample_series(request)
     );
-    request.query(&sql).await
+    request.query(&in_families(&sql)).await
 }
 
 pub(super) async fn sample_labels(request: &RequestContext) -> Result<ResultSet, ViewError> {
