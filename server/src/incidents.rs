@@ -61,7 +61,7 @@ async fn incidents(
 
 fn to_json(incident: &Incident) -> Value {
     let member = |member: &Member| {
-        let Member { name, symptom, since, until } = member;
+        let Member { name, symptom, since, until, .. } = member;
         json!({ "name": name, "symptom": symptom.name(), "since": iso(*since), "until": until.map(iso) })
     };
     let claim = |phrase: &Phrase| {

@@ -8,6 +8,7 @@ use super::error::FilterError;
 use super::exception::Group;
 use super::expression::{Expression, FieldTest, Literal, Order, Test, Wanted};
 use super::extraction::{EXTRACT, Extraction};
+use super::implied;
 use super::long_integer;
 use super::rotation;
 use super::short_name::{self, Sought};
@@ -340,6 +341,9 @@ impl Term {
         for other in others.filter_map(|place| resolved(table, place)) {
             parts.push(self.compare(table, other, operator, value)?);
         }
+        // This fails only for what no callee or namespace is compared with, such as `1s` or a text of kilobytes.
+        let further = implied::filter(table, name, operator, value).and_then(|text| parse(table, &text).ok());
+        parts.extend(further.flatten());
 
         let meaning = Box::new(one_or(parts, Expression::Or));
         Ok(Expression::Shorthand { column: column.to_owned(), operator, value: value.to_owned(), meaning })

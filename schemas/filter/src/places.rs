@@ -14,6 +14,7 @@
 use crate::anywhere::NAMES;
 use crate::column;
 use crate::extraction::EXTRACT;
+use crate::implied;
 use crate::nearest::{called_elsewhere, nearest};
 use crate::parse::resolved;
 use crate::short_name::{self, standard};
@@ -66,6 +67,7 @@ pub fn exists(table: Table, place: &str, known: &[String]) -> bool {
     if let Some(name) = short_name::in_column(table, place) {
         let sought = short_name::sought(table, name);
         return standard(name).iter().any(|place| exists(table, place, known))
+            || implied::places(table, name).iter().any(|place| known.contains(place))
             || known.iter().any(|field| short_name::is_sought(&sought, field));
     }
     NAMES.contains(&place)

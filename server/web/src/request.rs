@@ -1,4 +1,6 @@
 //! A request for a *view*, a page of the web UI: the state in its URL, and links that preserve that state.
+pub(crate) mod scope;
+
 use crate::query::{ResultSet, ViewError};
 use crate::site::Site;
 use arrow::array::RecordBatch;
@@ -10,12 +12,12 @@ use maud::{Html, html};
 use metlog_engine::{Batches, Error, ErrorKind, Permissions, Pool, Query};
 use metlog_read::as_typed;
 use metlog_reports::calendar::Calendar;
-use metlog_reports::chart::is_search;
 use metlog_reports::incidents::Reader;
 use metlog_reports::period::Shift;
 use metlog_reports::range::{Micros, Range, Zone};
 use metlog_reports::statement::{Language, Prepared, Statement};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use scope::Scope;
 use std::sync::Arc;
 
 pub use metlog_read::Session;
@@ -23,6 +25,9 @@ pub use metlog_read::Session;
 /// Defines which characters stay unescaped in a query string.
 const KEPT: AsciiSet =
     NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'*').remove(b',').remove(b':');
+
+/// The URL parameter with the range that the user had chosen before a click set another, as in `-1h..now`.
+pub(crate) const BACK: &str = "back-to";
 
 /// The user, time range and parameters of a request for a view. Views also run queries and build links through this
 /// type.
@@ -46,6 +51,10 @@ pub struct RequestContext {
     pub zone: Zone,
     /// True if the user logged in through the form, and so can log out.
     pub has_session: bool,
+    /// What the page is narrowed to.
+    pub(crate) scope: Scope,
+    /// The page's range as a value of [`BACK`]. It stays when a part of the page reads another range.
+    pub(crate) own_range: String,
 }
 
 impl FromRequestParts<Site> for RequestContext {
@@ -76,6 +85,11 @@ impl FromRequestParts<Site> for RequestContext {
 
 fn first_value<'p>(parameters: &'p [(String, String)], name: &str) -> Option<&'p str> {
     parameters.iter().find(|(key, value)| key == name && !value.is_empty()).map(|(_, value)| value.as_str())
+}
+
+/// Writes a range as a value of [`BACK`].
+fn ends(from: &str, to: &str) -> String {
+    format!("{from}..{}", if to.is_empty() { "now" } else { to })
 }
 
 /// Returns the browser's time zone if the user has chosen local times. `time.js` sets the cookie.
@@ -109,6 +123,8 @@ impl RequestContext {
             site,
             rights,
             path: path.to_owned(),
+            scope: Scope::from_address(path, &parameters),
+            own_range: ends(&range.from, &range.to),
             parameters,
             now,
             range,
@@ -146,15 +162,45 @@ impl RequestContext {
             .map(|(_, value)| value.as_str())
     }
 
-    /// Returns the URL for a path, with the range and zone from this request's URL and the parameters in `more`. A
-    /// parameter in `more` replaces one of the same name. A search in `more` also gets the texts that were typed.
+    /// Returns the URL for a path, with this page's range, zone and [scope], and the parameters in `more`. A parameter
+    /// in `more` replaces one of the same name. A search also gets the texts that were typed.
     pub fn link(&self, path: &str, more: &[(&str, &str)]) -> String {
-        let has_search = more.iter().any(|(key, value)| is_search(key) && !value.is_empty());
-        let is_kept = |key: &str| matches!(key, "from" | "to" | "zone") || (has_search && key == as_typed::KEY);
+        let carried = self.scope.parameters(path, more);
+        let more =
+            Vec::from_iter(more.iter().copied().chain(carried.iter().map(|(key, value)| (*key, value.as_str()))));
+        let searches = Vec::from_iter(more.iter().filter(|(key, value)| scope::is_box(key) && !value.is_empty()));
+
+        let is_kept =
+            |key: &str| matches!(key, "from" | "to" | "zone") || (!searches.is_empty() && key == as_typed::KEY);
         let frame = self.parameters.iter().filter(|(key, _)| is_kept(key));
         let kept = frame.filter(|(key, _)| more.iter().all(|(other, _)| other != key));
-        let kept = kept.map(|(key, value)| (key.as_str(), value.as_str()));
-        address(path, kept.chain(more.iter().copied()))
+        let mut all = Vec::from_iter(kept.map(|(key, value)| (key.as_str(), value.as_str())));
+        all.extend(&more);
+
+        // `service=shop` reads well enough where the link itself has written it.
+        let mut terms = Vec::from_iter(searches.iter().flat_map(|(_, search)| scope::typed_terms(search)));
+        let is_plain = carried.is_empty() && terms.iter().all(|term| term.starts_with("service:"));
+        let typed = Vec::from_iter(all.iter().filter(|(key, _)| *key == as_typed::KEY).flat_map(|it| it.1.split(' ')));
+        terms.retain(|term| !is_plain && !term.split(' ').all(|word| typed.contains(&word)));
+        let terms = terms.join(" ");
+
+        address(path, all.into_iter().chain([(as_typed::KEY, terms.as_str()), (BACK, self.back_from(&more))]))
+    }
+
+    /// Returns the value of [`BACK`] for a click that sets a time range.
+    pub(crate) fn way_back(&self) -> &str {
+        self.get(BACK).unwrap_or(&self.own_range)
+    }
+
+    /// Returns the value of [`BACK`] for a link with these parameters, which is empty if it needs no way back.
+    fn back_from(&self, parameters: &[(&str, &str)]) -> &str {
+        let given = |name: &str| parameters.iter().find(|(key, _)| *key == name).map(|(_, value)| *value);
+
+        match given("from").filter(|from| ends(from, given("to").unwrap_or_default()) != self.own_range) {
+            None => self.get(BACK).unwrap_or_default(),
+            Some(from) if from.starts_with(|first: char| first.is_ascii_digit()) => self.way_back(),
+            Some(_) => "",
+        }
     }
 
     /// Like `link`, but with an explicit range even if this URL has none, since the other view can have another
@@ -170,9 +216,14 @@ impl RequestContext {
         if self.get("from").is_none()
             && let Ok(range) = Range::read_in(self.calendar(), from, self.get("to").unwrap_or("now"), self.now)
         {
-            self.range = range;
+            self.set_range(range);
             self.range_error = None;
         }
+    }
+
+    pub(crate) fn set_range(&mut self, range: Range) {
+        self.own_range = ends(&range.from, &range.to);
+        self.range = range;
     }
 
     /// Applies the time range that a report or a dashboard was saved with, unless the URL gives one.
@@ -183,7 +234,7 @@ impl RequestContext {
             return;
         }
         match Range::read_in(self.calendar(), from, to.unwrap_or("now"), self.now) {
-            Ok(range) => self.range = range,
+            Ok(range) => self.set_range(range),
             Err(error) => self.range_error = Some(error.to_string()),
         }
     }
@@ -210,7 +261,7 @@ impl RequestContext {
 
     /// Like [`RequestContext::hidden`], for the time range, the zone and the parameters in `more`.
     pub(crate) fn frame(&self, more: &[&str]) -> Html {
-        self.hidden(|key| ["from", "to", "zone"].contains(&key) || more.contains(&key))
+        self.hidden(|key| ["from", "to", "zone", BACK].contains(&key) || more.contains(&key))
     }
 
     /// Runs a query as the requesting user. Dropping the future cancels the query.
@@ -340,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn links_keep_range_and_zone_and_nothing_else() {
+    fn links_to_pages_without_a_scope_keep_only_range_and_zone() {
         let request = request("from=-3h&zone=local&filter=type%3Dlogin+and+x&to=");
         assert_eq!(request.get("filter"), Some("type=login and x"));
         assert_eq!(
@@ -351,6 +402,38 @@ mod tests {
             request.here_with(&[("from", "-1h"), ("zone", "")]),
             "/messages?filter=type%3Dlogin%20and%20x&from=-1h"
         );
+    }
+
+    #[test]
+    fn a_link_has_the_scope_in_the_form_of_the_page_that_it_leads_to() {
+        let request = request("filter=type=login+field.env=live+service=cart");
+        let link = |path: &str, more: &[(&str, &str)]| {
+            let address = request.link(path, more);
+            let parameters = pairs(address.split_once('?').unwrap_or_default().1);
+            Vec::from_iter(parameters.iter().map(|(key, value)| format!("{key}: {value}"))).join(", ")
+        };
+
+        let typed = "as: service:cart env:live";
+        assert_eq!(link("/exceptions", &[]), "service: cart, environment: live");
+        assert_eq!(link("/services", &[("service", "")]), "environment: live");
+        assert_eq!(link("/series", &[]), format!("find: service=cart tag.env=live, {typed}"));
+        assert_eq!(link("/live", &[]), format!("filter: service=cart field.env=live type=login, {typed}"));
+        assert_eq!(
+            link("/messages/compare", &[]),
+            format!("base: service=cart field.env=live, filter: type=login, {typed}")
+        );
+        assert_eq!(link("/traces", &[("service", "pay")]), "service: pay, filter: attribute.env=live, as: env:live");
+        assert_eq!([link("/messages", &[("filter", "")]), link("/alerts", &[])], ["", ""]);
+    }
+
+    #[test]
+    fn the_way_back_leads_to_the_range_that_the_user_chose() {
+        let day = [("from", "2026-01-01"), ("to", "2026-01-02")];
+        assert_eq!(request("from=-3d").link("/", &day), "/?from=2026-01-01&to=2026-01-02&back-to=-3d..now");
+
+        let narrowed = request("from=2025-12-31&back-to=-3d..now");
+        assert!([narrowed.link("/", &[]), narrowed.link("/", &day)].iter().all(|it| it.ends_with("back-to=-3d..now")));
+        assert_eq!(narrowed.link("/", &[("from", "-5m")]), "/?from=-5m");
     }
 
     #[test]

@@ -83,7 +83,10 @@ fn incident(members: &[&str], began: i64, harm: Option<(Severity, f64)>) -> Inci
         began: since,
         until: None,
         harm: harm.map(|(severity, size)| Harm { severity, size, pages: true }),
-        members: members.iter().map(|name| Member { name: (*name).to_owned(), symptom, since, until: None }).collect(),
+        members: members
+            .iter()
+            .map(|name| Member { name: (*name).to_owned(), environment: None, symptom, since, until: None })
+            .collect(),
         deploy: None,
         rollback: None,
         sentence: vec![Phrase { text: format!("{} suffers.", members[0]), ..Phrase::default() }],

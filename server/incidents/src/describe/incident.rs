@@ -1,5 +1,5 @@
 //! The public form of an incident, which the web UI, alerts and the API share.
-use super::links::{self, Link};
+use super::links::{Link, Links, environment_of};
 use super::sentence::{self, Phrase};
 use crate::judge::blame::Contribution;
 use crate::judge::deploys::Deploy;
@@ -59,6 +59,8 @@ pub struct Incident {
 pub struct Member {
     /// The name of the service or dependency.
     pub name: String,
+    /// The only affected environment, if the member has others too.
+    pub environment: Option<String>,
     /// The member's worst symptom.
     pub symptom: Symptom,
     /// When the member's symptoms began.
@@ -83,6 +85,7 @@ impl Incident {
         let origin = &diagnosis.origins[0];
         let member = |trouble: &Trouble| Member {
             name: system.name(&trouble.node).to_owned(),
+            environment: environment_of(system, trouble).map(str::to_owned),
             symptom: trouble.worst().finding.episode.symptom,
             since: trouble.since(),
             until: trouble.until(),
@@ -108,7 +111,7 @@ impl Incident {
             sentence: sentence::write(system, diagnosis, evidence),
             in_past_tense: sentence::write_past(system, diagnosis, evidence.as_ref().ok()),
             losses: listed.map(|contribution| Loss::new(system, contribution)).collect(),
-            comparison: links::comparison(system, &origin.worst().finding),
+            comparison: Links::new(system, origin).comparison(),
         }
     }
 

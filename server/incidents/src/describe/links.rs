@@ -2,14 +2,16 @@
 //! description. Most links are about one [`Finding`].
 use crate::judge::figures::Micros;
 use crate::judge::findings::{Finding, Measure};
+use crate::judge::incidents::Trouble;
 use crate::judge::rules::Symptom;
 use crate::judge::system::{Source, System};
 use crate::judge::tally::Bad;
-use crate::read::traces::is_bad;
 use crate::read::warehouse::iso;
 use crate::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
-use metlog_filter::{Operator, term};
+use metlog_filter::{Operator, environment, term};
+use metlog_model::table::Table;
 use metlog_model::time::{MINUTE, SECOND, minute_of};
+use std::collections::BTreeSet;
 
 /// If a service's traffic has stopped or dropped, the link's time range starts this long before, so that the page also
 /// shows the earlier traffic.
@@ -29,92 +31,148 @@ pub struct Link {
     pub fragment: &'static str,
 }
 
-pub(super) fn service(name: &str) -> Link {
-    Link { path: "/services", parameters: vec![("service", name.to_owned())], fragment: "" }
-}
+/// Returns the only environment of a trouble, if the rows that show the trouble also come from other environments.
+pub(super) fn environment_of<'t>(system: &System, trouble: &'t Trouble) -> Option<&'t str> {
+    let mut names = trouble.current().flat_map(|finding| &finding.environments);
+    let name = names.next().filter(|first| !first.is_empty() && names.all(|other| other == *first))?;
 
-/// Returns a link to a page, with the time range of a [`Finding`]. The range starts at least a minute early, because
-/// the first bad requests may have been too few to be noticed.
-pub(super) fn during(
-    system: &System,
-    finding: &Finding,
-    path: &'static str,
-    mut parameters: Vec<(&'static str, String)>,
-) -> Link {
-    let lead = if finding.episode.symptom.lacks_rows() { BEFORE_SILENCE } else { MINUTE };
-    parameters.extend(time_range(system, finding, lead));
-    Link { path, parameters, fragment: "" }
-}
-
-/// Returns `from` and `to`, in whole seconds, for the time of a finding and a `lead` before that time.
-fn time_range(system: &System, finding: &Finding, lead: Micros) -> [(&'static str, String); 2] {
-    let start = minute_of(finding.episode.since) - lead;
-    let end = finding.episode.until.unwrap_or(system.observed.end);
-    [("from", iso(start)), ("to", iso((end + SECOND - 1).div_euclid(SECOND) * SECOND))]
-}
-
-/// Returns a link to the calls to a peer. `peer` is an index into `system.peers`. `more` is empty, or an SQL condition
-/// that begins with `and`.
-pub(super) fn calls(system: &System, finding: &Finding, peer: usize, more: &str) -> Link {
-    during(system, finding, "/explore", vec![("sql", system.peers[peer].listing(more))])
-}
-
-fn criterion(finding: &Finding) -> Option<Bad> {
-    finding.worst_operations().first().map(|(_, outcome)| outcome.criterion)
-}
-
-/// Returns the filter for the rows of a finding's service that match all `terms`.
-fn filter(finding: &Finding, terms: &[&str]) -> String {
-    let terms = terms.iter().filter(|more| !more.is_empty());
-    terms.fold(term("service", Operator::Equal, &finding.service), |filter, more| format!("{filter} {more}"))
-}
-
-/// Returns a link to the rows behind a finding. The filter `more` further restricts requests and jobs.
-pub(super) fn rows(system: &System, finding: &Finding, more: &str) -> Link {
-    let only = |symptom: Symptom, text: &'static str| if finding.episode.symptom == symptom { text } else { "" };
-    let messages = |terms: &[&str]| during(system, finding, "/messages", vec![("filter", filter(finding, terms))]);
-    let spans = |terms: &[&str]| {
-        let sort = only(Symptom::Slow, "longest").to_owned();
-        during(
-            system,
-            finding,
-            "/traces",
-            vec![("filter", filter(finding, terms)), ("results", "spans".to_owned()), ("sort", sort)],
-        )
+    let finding = &trouble.worst().finding;
+    let sent = system.services.get(&finding.service)?;
+    let measured = match finding.measure {
+        Measure::Messages => vec![&sent.messages_by_environment],
+        Measure::Calls(peer) => system.peers[peer].calls.values().collect(),
+        Measure::Requests | Measure::Waits => vec![&sent.requests, &sent.earlier.requests],
     };
-    match (finding.measure, system.services.get(&finding.service).map(|sent| &sent.source)) {
-        (Measure::Calls(peer), _) => calls(
-            system,
-            finding,
-            peer,
-            &criterion(finding).map(|it| format!("and {}", is_bad(it))).unwrap_or_default(),
-        ),
-        (Measure::Messages, _) => messages(&[only(Symptom::MoreErrors, ERRORS)]),
-        (Measure::Waits, _) => spans(&["kind=consumer", more]),
-        (_, Some(Source::AccessLog)) => messages(&[ACCESSES, more, only(Symptom::Failing, FAILED_ACCESSES)]),
-        (_, Some(Source::Timer(name))) => match &system.services[&finding.service].charts {
-            Some(charts) => {
-                let chart = if finding.episode.symptom == Symptom::Slow { &charts.p95 } else { &charts.rates };
-                during(system, finding, "/explore", vec![("promql", chart.clone())])
-            }
-            None => during(system, finding, "/series", vec![("find", filter(finding, &[])), ("name", name.clone())]),
-        },
-        _ => spans(&[REQUESTS, more, only(Symptom::Failing, "status=error")]),
+    let all = BTreeSet::from_iter(measured.into_iter().flatten().map(|(it, _)| &it.environment));
+    (all.len() > 1 && all.contains(name)).then_some(name)
+}
+
+/// Builds the links about one finding of a trouble. All of them keep to the trouble's environment.
+#[derive(Clone, Copy)]
+pub(super) struct Links<'l> {
+    system: &'l System,
+    finding: &'l Finding,
+    environment: Option<&'l str>,
+}
+
+impl<'l> Links<'l> {
+    /// Takes the trouble's worst finding.
+    pub(super) fn new(system: &'l System, trouble: &'l Trouble) -> Links<'l> {
+        Links { system, finding: &trouble.worst().finding, environment: environment_of(system, trouble) }
+    }
+
+    /// Takes another finding of the same trouble.
+    pub(super) fn about(self, finding: &'l Finding) -> Links<'l> {
+        Links { finding, ..self }
+    }
+
+    pub(super) fn service(self, name: &str) -> Link {
+        let mut parameters = vec![("service", name.to_owned())];
+        parameters.extend(self.environment.map(|name| ("environment", name.to_owned())));
+        Link { path: "/services", parameters, fragment: "" }
+    }
+
+    pub(super) fn exception(self, id: &str) -> Link {
+        // Messages that name no environment would be missed in any.
+        let sent = self.system.services.get(&self.finding.service);
+        let are_named = sent.is_some_and(|sent| sent.messages_in("").is_none());
+        let environment = self.of_spans().environment.filter(|_| are_named).unwrap_or_default();
+
+        let named = [("service", self.finding.service.as_str()), ("id", id), ("environment", environment)];
+        self.during("/exceptions/one", named.map(|(key, value)| (key, value.to_owned())).into())
+    }
+
+    /// Returns a link to the calls to a peer that match the filter `more`. `peer` is an index into `system.peers`.
+    pub(super) fn calls(self, peer: usize, more: &str) -> Link {
+        self.spans(joined(&[&self.system.peers[peer].search(), &self.in_environment(Table::Spans), more]))
+    }
+
+    /// Returns a link to the rows behind the finding. The filter `more` further restricts requests and jobs.
+    pub(super) fn rows(self, more: &str) -> Link {
+        let Links { system, finding, .. } = self;
+        let messages = |terms: &[&str]| self.during("/messages", vec![("filter", self.filter(Table::Messages, terms))]);
+        let spans = |terms: &[&str]| self.spans(self.of_spans().filter(Table::Spans, terms));
+
+        match (finding.measure, system.services.get(&finding.service).map(|sent| &sent.source)) {
+            (Measure::Calls(peer), _) => self.calls(peer, &self.bad().unwrap_or_default()),
+            (Measure::Messages, _) => messages(&[self.only(Symptom::MoreErrors, ERRORS)]),
+            (Measure::Waits, _) => spans(&["kind=consumer", more]),
+            (_, Some(Source::AccessLog)) => messages(&[ACCESSES, more, self.only(Symptom::Failing, FAILED_ACCESSES)]),
+            (_, Some(Source::Timer(name))) => match &system.services[&finding.service].charts {
+                Some(charts) => {
+                    let chart = if finding.episode.symptom == Symptom::Slow { &charts.p95 } else { &charts.rates };
+                    self.during("/explore", vec![("promql", chart.clone())])
+                }
+                None => {
+                    self.during("/series", vec![("find", self.filter(Table::Metrics, &[])), ("name", name.clone())])
+                }
+            },
+            _ => spans(&[REQUESTS, more, self.only(Symptom::Failing, "status=error")]),
+        }
+    }
+
+    /// Returns a link that compares the finding's bad spans with the service's other spans of the same kind.
+    pub(super) fn comparison(self) -> Option<Link> {
+        let kind = match self.finding.measure {
+            Measure::Requests if self.system.services.get(&self.finding.service)?.is_traced => REQUESTS,
+            Measure::Calls(_) => "(kind=client or kind=producer)",
+            _ => return None,
+        };
+
+        let mut parameters = vec![("base", self.of_spans().filter(Table::Spans, &[kind])), ("filter", self.bad()?)];
+        parameters.extend(self.time_range(BEFORE_COMPARISON));
+        Some(Link { path: "/traces/compare", parameters, fragment: "" })
+    }
+
+    /// Drops an environment that only the service's timer or access log names.
+    fn of_spans(self) -> Links<'l> {
+        Links { environment: self.environment.filter(|_| !self.finding.has_own_environment), ..self }
+    }
+
+    fn spans(self, filter: String) -> Link {
+        let sort = self.only(Symptom::Slow, "longest").to_owned();
+        self.during("/traces", vec![("filter", filter), ("results", "spans".to_owned()), ("sort", sort)])
+    }
+
+    /// Returns a link to a page, with the time range of the finding. The range starts at least a minute early, because
+    /// the first bad requests may have been too few to be noticed.
+    fn during(self, path: &'static str, mut parameters: Vec<(&'static str, String)>) -> Link {
+        let lead = if self.finding.episode.symptom.lacks_rows() { BEFORE_SILENCE } else { MINUTE };
+        parameters.extend(self.time_range(lead));
+        Link { path, parameters, fragment: "" }
+    }
+
+    /// Returns `from` and `to`, in whole seconds, for the time of the finding and a `lead` before that time.
+    fn time_range(self, lead: Micros) -> [(&'static str, String); 2] {
+        let start = minute_of(self.finding.episode.since) - lead;
+        let end = self.finding.episode.until.unwrap_or(self.system.observed.end);
+        [("from", iso(start)), ("to", iso((end + SECOND - 1).div_euclid(SECOND) * SECOND))]
+    }
+
+    /// Returns `text` if the finding has this symptom, and otherwise the empty string.
+    fn only(self, symptom: Symptom, text: &'static str) -> &'static str {
+        if self.finding.episode.symptom == symptom { text } else { "" }
+    }
+
+    /// Returns the filter for the finding's bad spans.
+    fn bad(self) -> Option<String> {
+        Some(match self.finding.worst_operations().first()?.1.criterion {
+            Bad::Failed => "status=error".to_owned(),
+            Bad::SlowerThan(ms) => format!("duration_nanos>{:.0}", ms * 1e6),
+        })
+    }
+
+    fn in_environment(self, table: Table) -> String {
+        self.environment.map(|name| environment::search(table, name)).unwrap_or_default()
+    }
+
+    /// Returns the filter for the rows of the finding's service that match all `terms`.
+    fn filter(self, table: Table, terms: &[&str]) -> String {
+        let service = term("service", Operator::Equal, &self.finding.service);
+        joined(&[&service, &self.in_environment(table), &joined(terms)])
     }
 }
 
-/// Returns a link that compares a finding's bad spans with the service's other spans of the same kind.
-pub(super) fn comparison(system: &System, finding: &Finding) -> Option<Link> {
-    let kind = match finding.measure {
-        Measure::Requests if system.services.get(&finding.service)?.is_traced => REQUESTS,
-        Measure::Calls(_) => "(kind=client or kind=producer)",
-        _ => return None,
-    };
-    let bad = match criterion(finding)? {
-        Bad::Failed => "status=error".to_owned(),
-        Bad::SlowerThan(ms) => format!("duration_nanos>{:.0}", ms * 1e6),
-    };
-    let mut parameters = vec![("base", filter(finding, &[kind])), ("filter", bad)];
-    parameters.extend(time_range(system, finding, BEFORE_COMPARISON));
-    Some(Link { path: "/traces/compare", parameters, fragment: "" })
+fn joined(terms: &[&str]) -> String {
+    Vec::from_iter(terms.iter().copied().filter(|term| !term.is_empty())).join(" ")
 }

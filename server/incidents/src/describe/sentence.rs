@@ -4,7 +4,7 @@
 //! Since 11:40 UTC, api is slow. 100 % of 180 requests take about 400 ms, usually 30 ms.
 //! ```
 use super::extent;
-use super::links::{self, Link};
+use super::links::{Link, Links};
 use crate::judge::blame::Repeats;
 use crate::judge::deploys::Deploy;
 use crate::judge::figures::Micros;
@@ -174,7 +174,11 @@ impl Writer<'_> {
             let shown = troubles[0].current().filter(|it| unsaid.remove(&it.episode.symptom));
             for (at, finding) in shown.enumerate() {
                 let verb = verb(finding, is_plural, is_over);
-                self.claim(separator(at, symptoms.len()), verb, links::rows(self.system, finding, ""));
+                self.claim(
+                    separator(at, symptoms.len()),
+                    verb,
+                    Links::new(self.system, troubles[0]).about(finding).rows(""),
+                );
             }
         }
     }
@@ -182,9 +186,10 @@ impl Writer<'_> {
     fn subjects(&mut self, troubles: &[&Trouble]) {
         let named = if troubles.len() > NAMES_MAX { NAMES_MAX - 1 } else { troubles.len() };
         for (at, trouble) in troubles[..named].iter().enumerate() {
+            let links = Links::new(self.system, trouble);
             let link = match &trouble.node {
-                Node::Service(name) => links::service(name),
-                Node::Peer(peer) => links::calls(self.system, &trouble.worst().finding, *peer, ""),
+                Node::Service(name) => links.service(name),
+                Node::Peer(peer) => links.calls(*peer, ""),
             };
             let name = Some(self.system.name(&trouble.node)).filter(|name| !name.is_empty()).unwrap_or("(no name)");
             self.say(separator(at, troubles.len()));
@@ -201,6 +206,7 @@ impl Writer<'_> {
         let system = self.system;
         let origin = &diagnosis.origins[0];
         let finding = &origin.worst().finding;
+        let links = Links::new(system, origin);
         if let Some(error) = &evidence.error {
             self.say(&format!(" ({error})"));
         }
@@ -211,37 +217,32 @@ impl Writer<'_> {
         let is_own =
             diagnosis.origins.len() == 1 && !origin.is_seen_by_callers && !matches!(finding.measure, Measure::Calls(_));
         if let Some(operation) = finding.main_operation().filter(|_| is_own) {
-            self.claim(" on ", operation, links::rows(system, finding, &term("name", Operator::Equal, operation)));
+            self.claim(" on ", operation, links.rows(&term("name", Operator::Equal, operation)));
         }
         if let Some(attribute) = &evidence.attribute {
-            self.attribute(finding, attribute);
+            self.attribute(finding, links, attribute);
         }
         if let Some(deploy) = diagnosis.deploy(system) {
-            self.deploy(", after the deploy of ", deploy);
+            self.deploy(", after the deploy of ", links, deploy);
         }
         if let Some(exception) = &evidence.exception {
-            let named = vec![("service", finding.service.clone()), ("id", exception.id.clone())];
-            self.claim(
-                ", with the new exception ",
-                &exception.name,
-                links::during(system, finding, "/exceptions/one", named),
-            );
+            self.claim(", with the new exception ", &exception.name, links.exception(&exception.id));
         }
         self.say(".");
     }
 
-    fn attribute(&mut self, finding: &Finding, Attribute { key, value, .. }: &Attribute) {
+    fn attribute(&mut self, finding: &Finding, links: Links<'_>, Attribute { key, value, .. }: &Attribute) {
         let has_spans = self.system.services.get(&finding.service).is_some_and(|sent| sent.is_traced);
         let maps =
             ["attributes", "resource_attributes"].map(|map| term(&format!("{map}.{key}"), Operator::Equal, value));
         let filter = if has_spans { format!("({})", maps.join(" or ")) } else { term(key, Operator::Equal, value) };
         let lead = if HOST_KEYS.contains(&key.as_str()) { " on the host ".to_owned() } else { format!(" for {key} ") };
-        self.claim(&lead, value, links::rows(self.system, finding, &filter));
+        self.claim(&lead, value, links.rows(&filter));
     }
 
     /// Names a deploy, with a link to the comparison of the service's versions.
-    fn deploy(&mut self, lead: &str, deploy: &Deploy) {
-        let link = Link { fragment: "#versions", ..links::service(&deploy.service) };
+    fn deploy(&mut self, lead: &str, links: Links<'_>, deploy: &Deploy) {
+        let link = Link { fragment: "#versions", ..links.service(&deploy.service) };
         self.claim(lead, &format!("{} {}", deploy.service, deploy.to), link);
     }
 
@@ -292,7 +293,7 @@ impl Writer<'_> {
             self.say(".");
         }
         if let Some(rollback) = diagnosis.rollback(self.system) {
-            self.deploy(" It ended with the rollback to ", rollback);
+            self.deploy(" It ended with the rollback to ", Links::new(self.system, &diagnosis.origins[0]), rollback);
             self.say(".");
         }
     }

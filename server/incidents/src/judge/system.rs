@@ -111,6 +111,12 @@ pub struct Earlier {
 }
 
 impl Sent {
+    /// Returns the figures of the messages in one environment, or `None` if no message names it.
+    pub fn messages_in(&self, environment: &str) -> Option<Minutes> {
+        let there = self.messages_by_environment.iter().filter(|(it, _)| it.environment == environment);
+        Some(merged(there.map(|(_, minutes)| minutes))).filter(|minutes| !minutes.is_empty())
+    }
+
     /// Takes the requests from `other` if the service has no requests yet, or if its spans are only a sample of the
     /// requests that `other` counted.
     pub fn offer(&mut self, other: Sent) {
@@ -193,12 +199,7 @@ impl Peer {
         self.calls.keys()
     }
 
-    /// Sums all calls from one service. Returns `None` if that service does not call the peer.
-    pub fn calls_from(&self, caller: &str) -> Option<Figures> {
-        self.calls_in(caller, None)
-    }
-
-    /// Like [`Peer::calls_from`], for the calls in one `environment` if that is given.
+    /// Sums the calls from one service, in one `environment` if that is given. Returns `None` if there are none.
     pub fn calls_in(&self, caller: &str, environment: Option<&str>) -> Option<Figures> {
         let own =
             self.calls.get(caller)?.iter().filter(|(it, _)| environment.is_none_or(|name| it.environment == name));
@@ -260,11 +261,14 @@ impl System {
     }
 
     /// Returns all requests of a service, or all calls to a peer.
-    pub fn requests(&self, node: &Node) -> Minutes {
-        match node {
-            Node::Service(name) => merged(self.services.get(name).into_iter().flat_map(|sent| sent.requests.values())),
-            Node::Peer(at) => merged(self.peers[*at].calls.values().flat_map(Operations::values)),
-        }
+    /// With an `environment`, only the requests or calls there count.
+    pub fn requests(&self, node: &Node, environment: Option<&str>) -> Minutes {
+        let all: Vec<&Operations> = match node {
+            Node::Service(name) => self.services.get(name).into_iter().map(|sent| &sent.requests).collect(),
+            Node::Peer(at) => self.peers[*at].calls.values().collect(),
+        };
+        let there = all.into_iter().flatten().filter(|(it, _)| environment.is_none_or(|name| it.environment == name));
+        merged(there.map(|(_, minutes)| minutes))
     }
 
     /// Returns the node that calls to a peer reach, or `None` if the calls have no address.

@@ -12,9 +12,9 @@ use crate::judge::figures::{Bin, Figures, Micros, Minutes, during, last_row};
 use crate::judge::harm::LASTING;
 use crate::judge::system::{Charts, Operation, Operations, Sent, Source, System};
 use crate::requests::{GRPC_HEALTH, PROBES, is_more_complete};
-use crate::version::ENVIRONMENT_LABELS;
 use futures::future::try_join_all;
 use futures::try_join;
+use metlog_filter::environment;
 use metlog_model::table::Table;
 use metlog_model::time::{HOUR, MINUTE, minute_of};
 use regex::Regex;
@@ -239,7 +239,7 @@ impl Series {
         let ends = time.start + MINUTE..time.end;
         let wanted = matchers(jobs);
         let rates =
-            format!("sum by (job, le, {}) (rate({histogram}_bucket{wanted}[2m]))", ENVIRONMENT_LABELS.join(", "));
+            format!("sum by (job, le, {}) (rate({histogram}_bucket{wanted}[2m]))", environment::LABELS.join(", "));
         let (counts, buckets) = try_join!(
             points(warehouse, histogram, increases(&format!("{histogram}_count{wanted}")), &ends, MINUTE),
             points(warehouse, histogram, rates, &ends, MINUTE),
@@ -280,7 +280,7 @@ impl Series {
         let histogram = &self.histogram;
         let wanted = matchers(&[job]);
         let counted = self.counter.map_or_else(|| format!("{histogram}_count"), str::to_owned);
-        let environments = ENVIRONMENT_LABELS.join(", ");
+        let environments = environment::LABELS.join(", ");
         Charts {
             rates: format!("sum by ({}, {environments}) (rate({counted}{wanted}[2m]))", conventions::status_labels()),
             p95: format!(
@@ -327,7 +327,7 @@ fn matchers(jobs: &[&str]) -> String {
 fn increases(series: &str) -> String {
     let now = format!("last_over_time({series}[1m])");
     let before = format!("last_over_time({series}[10m] offset 1m)");
-    let labels = format!("job, {}, {}", ENVIRONMENT_LABELS.join(", "), conventions::status_labels());
+    let labels = format!("job, {}, {}", environment::LABELS.join(", "), conventions::status_labels());
     format!("sum by ({labels}) (({now} - {before} >= 0) or ({now} and on (job, instance) {before}))")
 }
 
@@ -383,7 +383,7 @@ async fn points(
         let mut labels = BTreeMap::from_iter(pairs.map(|[name, value]| (name, value)));
         let job = labels.remove("job").unwrap_or_default().to_owned();
         let label = |name: &str| labels.get(name).map(|value| value.trim_matches('"'));
-        let environment = ENVIRONMENT_LABELS.into_iter().find_map(label).unwrap_or_default().to_owned();
+        let environment = environment::LABELS.into_iter().find_map(label).unwrap_or_default().to_owned();
         let points = jobs.entry(Sender { job, environment }).or_default();
         let bound = label("le").and_then(|bound| bound.parse().ok());
         let has_failed = conventions::has_failed(metric, label);

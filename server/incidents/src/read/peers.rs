@@ -10,6 +10,7 @@ use crate::conventions::{Callee, callee_sql};
 use crate::judge::figures::Micros;
 use crate::judge::system::{Peer, Target};
 use crate::requests::CALLS;
+use metlog_filter::{Operator, term};
 use metlog_model::sql::string;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -20,6 +21,9 @@ const STORES: [&str; 8] =
     ["PostgreSQL", "MySQL", "MariaDB", "SQLite", "MongoDB", "Elasticsearch", "Cassandra", "ClickHouse"];
 const CACHES: [&str; 3] = ["Redis", "Valkey", "Memcached"];
 const QUEUES: [&str; 4] = ["Kafka", "RabbitMQ", "ActiveMQ", "Pulsar"];
+
+/// The name by which a filter compares what a span calls.
+const CALLEE: &str = "attribute.callee";
 
 /// The number of calls that are looked up for each host. One would not do, since a trace may lack spans.
 const EXAMPLES_PER_HOST: usize = 3;
@@ -51,6 +55,12 @@ impl Target {
         if is_implied { host.to_owned() } else { format!("{host}:{}", self.port) }
     }
 
+    /// Returns what a search for the calls to this target must name.
+    fn callees(&self) -> Vec<&str> {
+        let port = if matches!(self.port.as_str(), "80" | "443") { "" } else { &self.port };
+        [self.system(), &self.host, port].into_iter().filter(|name| !name.is_empty()).collect()
+    }
+
     fn condition(&self) -> String {
         let [store, queue, host, port] = [&self.store, &self.queue, &self.host, &self.port].map(|text| string(text));
         format!("(store = {store} and queue = {queue} and host = {host} and port = {port})")
@@ -78,14 +88,21 @@ impl Peer {
         format!("select * from ({})\nwhere {}", calls("*", condition), self.condition())
     }
 
-    /// Returns the query that lists the calls to this peer between `:from` and `:to`. `more` is empty, or an SQL
-    /// condition that begins with `and`.
-    pub fn listing(&self, more: &str) -> String {
-        format!(
-            "select timestamp, trace_id, service, name, status, status_message, duration_nanos / 1e6 as duration_ms\n\
-             from ({})\norder by timestamp desc limit 1000",
-            self.spans(&format!("timestamp >= :from and timestamp < :to {more}"))
-        )
+    /// Returns the filter for the spans that call this peer, as in `attribute.callee=redis`.
+    pub fn search(&self) -> String {
+        if self.name.is_empty() {
+            return format!("(kind=client or kind=producer) {}", term(CALLEE, Operator::NotMatches, "."));
+        }
+
+        // A target that says less also finds the calls to those that say more.
+        let all = BTreeSet::from_iter(self.targets.iter().map(Target::callees));
+        let is_covered = |own: &Vec<&str>| {
+            all.iter().any(|other| other.len() < own.len() && other.iter().all(|it| own.contains(it)))
+        };
+        let search = |own: &Vec<&str>| Vec::from_iter(own.iter().map(|it| term(CALLEE, Operator::Equal, it))).join(" ");
+
+        let each = Vec::from_iter(all.iter().filter(|own| !is_covered(own)).map(search));
+        if each.len() == 1 { each.concat() } else { format!("({})", each.join(" or ")) }
     }
 }
 

@@ -1,14 +1,14 @@
 //! The frame around the content of a page: the HTML head, the navigation, and the controls for the time range and zone.
 use crate::assets::address as asset;
 use crate::cell::time;
-use crate::request::RequestContext;
+use crate::request::{BACK, RequestContext};
 use crate::text::{visible, visible_plain};
 use crate::view;
 use maud::{Html, html};
 use metlog_model::time::{HOUR, SECOND};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::number::iso;
-use metlog_reports::range::{CALENDAR, Micros, QUICK, Zone, moment_in};
+use metlog_reports::range::{CALENDAR, Micros, QUICK, Range, Zone, moment_in};
 
 /// The longest time range for which charts mark deploys.
 const DEPLOYS_RANGE_MAX: Micros = 7 * 24 * HOUR;
@@ -26,6 +26,7 @@ pub(crate) fn head(
             meta name="viewport" content="width=device-width, initial-scale=1";
             meta name="color-scheme" content="light dark";
             meta name="zone" content=(zone_name(request));
+            @if let Some(user) = request.rights.user() { meta name="user" content=(user); }
             @if let Some(seconds) = refresh_seconds { meta name="refresh-seconds" content=(seconds); }
             title { (visible_plain(title)) " · metlog" }
             link rel="icon" type="image/svg+xml" href=(asset("icon.svg"));
@@ -62,6 +63,7 @@ pub(crate) fn open(request: &RequestContext, title: &str, refresh_menu: Option<H
     let top = html! {
         (deploys_address(request))
         h1 { (visible_plain(title)) }
+        (way_back(request))
         (view::navigation::tabs(request))
         @if let Some(unknown) = request.get("zone").filter(|name| *name != zone_name(request)) {
             p.banner.bad role="alert" { "The time zone " code { (visible(unknown)) } " is unknown. Showing UTC." }
@@ -76,6 +78,25 @@ pub(crate) fn open(request: &RequestContext, title: &str, refresh_menu: Option<H
         bar.into_string(),
         top.into_string()
     ))
+}
+
+/// If a click has set the time range, says so, with a link to the range that the user had chosen.
+fn way_back(request: &RequestContext) -> Html {
+    let chosen = request.get(BACK).and_then(|ends| ends.split_once(".."));
+    let chosen = chosen.and_then(|(from, to)| Range::read_in(request.calendar(), from, to, request.now).ok());
+    let Some(chosen) = chosen.filter(|_| request.range_error.is_none()) else { return html! {} };
+
+    let is_narrower = request.range.end - request.range.start < chosen.end - chosen.start;
+    let mut changes = vec![("from", &*chosen.from), ("to", if chosen.to == "now" { "" } else { &chosen.to })];
+    changes.extend([BACK].into_iter().chain(paging(request)).map(|key| (key, "")));
+
+    html! { p.narrowed {
+        span {
+            strong { @if is_narrower { "Time range narrowed: " } @else { "Time range fixed: " } }
+            (range_title(request))
+        }
+        a.button href=(request.here_with(&changes)) { "← Back to " (title_of(request, &chosen)) }
+    } }
 }
 
 /// Renders the URL from which charts fetch the deploys (changes of a service's version) to mark.
@@ -143,7 +164,10 @@ pub(super) fn fixed_range(request: &RequestContext) -> [String; 2] {
 
 /// Renders the time range in words. An absolute end is shown as a time in the user's zone.
 pub(crate) fn range_title(request: &RequestContext) -> Html {
-    let range = &request.range;
+    title_of(request, &request.range)
+}
+
+fn title_of(request: &RequestContext, range: &Range) -> Html {
     let end = |typed: &str, at: Micros| if is_fixed(request, typed) { time(at) } else { visible(typed) };
     match is_fixed(request, &range.from) || is_fixed(request, &range.to) {
         true => html! { (end(&range.from, range.start)) " to " (end(&range.to, range.end)) },
@@ -180,9 +204,9 @@ fn paging(request: &RequestContext) -> Option<&'static str> {
 /// Renders the controls for the time range and zone. The picker is a form, so that it works without scripts.
 fn picker(request: &RequestContext, refresh_menu: Option<Html>) -> Html {
     // Changing the range returns to the first page of rows.
-    let is_replaced = |key: &str| matches!(key, "from" | "to") || Some(key) == paging(request);
+    let is_replaced = |key: &str| matches!(key, "from" | "to" | BACK) || Some(key) == paging(request);
     let quick = |from: &str, to: &str, label: &str| {
-        let mut changes = vec![("from", from), ("to", if to == "now" { "" } else { to })];
+        let mut changes = vec![("from", from), ("to", if to == "now" { "" } else { to }), (BACK, "")];
         changes.extend(paging(request).map(|key| (key, "")));
         let is_chosen = request.range.from == from && request.range.to == to;
         html! { li { a href=(request.here_with(&changes)) aria-current=[is_chosen.then_some("true")] { (label) } } }
@@ -194,7 +218,7 @@ fn picker(request: &RequestContext, refresh_menu: Option<Html>) -> Html {
     };
     html! {
         div.when {
-            details.picker data-paging=[paging(request)] {
+            details.picker data-paging=[paging(request)] data-back=(request.way_back()) {
                 summary title="Time range" { (range_title(request)) }
                 form.popup method="get" action=(request.path) {
                     ul.quick {

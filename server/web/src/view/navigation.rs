@@ -50,7 +50,9 @@ pub(super) fn entries(request: &RequestContext, overview: &str) -> Html {
     html! { nav aria-label="Views" { @for &Link { title, path } in offered {
         @let path = if path == "/" { overview } else { path };
         @if has_mesh || path != MESH.path {
-            a href=(request.link(path, &[])) aria-current=[is_under(here, path).then_some("page")] { (title) }
+            // This entry is where another service is chosen.
+            @let more: &[(&str, &str)] = if path == "/services" { &[("service", "")] } else { &[] };
+            a href=(request.link(path, more)) aria-current=[is_under(here, path).then_some("page")] { (title) }
         }
     } } }
 }

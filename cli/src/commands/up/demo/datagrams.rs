@@ -86,6 +86,7 @@ impl Datagrams {
         resource.attribute("service.version", VERSION.into());
         attributes.attribute("db.system.name", call.store.system.into());
         attributes.attribute("server.address", call.store.host.into());
+        attributes.attribute("network.peer.address", call.store.address.into());
         let draft = SpanDraft {
             trace_id,
             span_id: call.id.to_be_bytes(),

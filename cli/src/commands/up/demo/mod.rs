@@ -13,6 +13,7 @@ mod shop;
 use datagrams::Datagrams;
 use metlog_daemon::commands::listen::reachable;
 use metlog_listener::Submit;
+use metlog_model::time::{HOUR, SECOND};
 use metlog_model::wire::v1::SigningKey;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -35,6 +36,11 @@ pub(super) const QUERIES: [&str; 3] = [
 /// How long a demo thread sleeps at a time, and how long one send may block. It is short, so that the demo stops
 /// promptly.
 const LOOK: Duration = Duration::from_millis(100);
+
+/// A request that ended longer ago than this was missed.
+const LATE: i64 = 10 * SECOND;
+/// How far back missed requests are made up for.
+const MISSED_MAX: i64 = 3 * HOUR;
 
 /// Why the demo cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -150,11 +156,15 @@ fn run(metlog: &Socket, statsd: Option<&Socket>, key: Option<SigningKey>, end: &
             // A failed send needs no handling: the listener sees a gap in the sequence numbers, and counts the loss.
             _ = metlog.send(&datagram);
         }
-        if let Some(statsd) = statsd {
+
+        // After a suspension of the host, the missed requests are sent, slowly enough for the socket's buffer. statsd
+        // has no times, so their samples would all count now.
+        if now() - request.end > LATE {
+            std::thread::sleep(Duration::from_millis(1));
+        } else if let Some(statsd) = statsd {
             _ = statsd.send(request.samples.iter().map(statsd_line).collect::<String>().as_bytes());
         }
-        // Skip ahead after a suspension of the host, instead of sending all missed requests at once.
-        at = shop.next(at.max(now() - metlog_model::time::SECOND));
+        at = shop.next(at.max(now() - MISSED_MAX));
         request = shop.request(at, None);
     }
 }

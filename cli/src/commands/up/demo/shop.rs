@@ -11,11 +11,12 @@ use std::ops::Range;
 /// Requests per second at the busiest time of day, which is when the demo starts. A development build must be able to
 /// take in the whole history at this rate within seconds.
 const PEAK_RATE: f64 = 0.6;
-/// When a bad release of the payment service was running, relative to the demo's start.
+/// When a bad release of the payment service was running, relative to the demo's start. It returns every hour, so that
+/// the last hour always has a failure to look into.
 const INCIDENT: Range<i64> = -24 * 60 * SECOND..-12 * 60 * SECOND;
-/// When the session cache is slow, relative to the start. The range includes the start, so that the overview page has a
-/// current problem to explain.
-const SLOW_CACHE: Range<i64> = -7 * 60 * SECOND..15 * 60 * SECOND;
+/// When the session cache failed over to its slow replica, relative to the start. It stays there, so that the overview
+/// page always has a current problem to explain.
+const FAILOVER: i64 = -7 * 60 * SECOND;
 
 /// The version of all services, apart from the bad release.
 pub(super) const VERSION: &str = "2.13.6";
@@ -101,11 +102,14 @@ pub(super) struct Span {
 pub(super) struct Store {
     pub(super) system: &'static str,
     pub(super) host: &'static str,
+    /// The IP address at which the host answers.
+    pub(super) address: &'static str,
     pub(super) operation: &'static str,
 }
 
-const SESSIONS: Store = Store { system: "redis", host: "cache-1", operation: "SET" };
-const INVENTORY: Store = Store { system: "postgresql", host: "db-1", operation: "UPDATE stock" };
+const SESSIONS: Store = Store { system: "redis", host: "cache-1", address: "10.0.1.17", operation: "SET" };
+const SESSIONS_REPLICA: Store = Store { address: "10.0.9.4", ..SESSIONS };
+const INVENTORY: Store = Store { system: "postgresql", host: "db-1", address: "10.0.1.32", operation: "UPDATE stock" };
 
 /// A service's call to a store, which becomes a client span.
 #[derive(Debug)]
@@ -221,7 +225,8 @@ impl Shop {
     }
 
     fn is_broken(&self, at: i64) -> bool {
-        INCIDENT.contains(&(at - self.start))
+        let since_first = at - self.start - INCIDENT.start;
+        since_first >= 0 && since_first % HOUR < INCIDENT.end - INCIDENT.start
     }
 
     /// Returns the messages about the start and the rollback of the release that caused the incident.
@@ -297,10 +302,11 @@ impl Shop {
             false => ("signed in", "ok", Severity::INFORMATIONAL, "shop.logins.ok", 200),
         };
         let called = at + self.micros(2.0);
-        let cached = self.micros(if SLOW_CACHE.contains(&(at - self.start)) { 900.0 } else { 1.0 });
+        let (cache, median) = if at - self.start < FAILOVER { (SESSIONS, 1.0) } else { (SESSIONS_REPLICA, 900.0) };
+        let cached = self.micros(median);
         let answered = called + self.micros(70.0) + cached;
         request.span(ACCOUNTS, ("POST", "/sessions"), called..answered, status);
-        request.call(SESSIONS, cached);
+        request.call(cache, cached);
         request.log("login", severity, payload.to_owned()).tokens = vec!["browserid", "login", outcome];
         request.span(WEB, ("POST", "/login"), at..answered + self.micros(3.0), status);
         request.count(ACCOUNTS, counter, 1);

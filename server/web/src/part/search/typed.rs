@@ -3,6 +3,7 @@
 //! For example, `user:u3` becomes the filter `field.user=u3`, so that a URL keeps the same meaning in every
 //! release. The URL also gets the text [as it was typed](as_typed), which is what the box shows.
 use super::trace_limits;
+use crate::request::scope::is_box;
 use crate::request::{RequestContext, address, pairs};
 use crate::text::visible;
 use axum::extract::Request;
@@ -13,15 +14,14 @@ use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::as_typed;
 use metlog_read::filter::typed;
+use metlog_reports::calendar::Calendar;
 use metlog_reports::chart::Keys;
+use metlog_reports::number::iso;
+use metlog_reports::range::moment_in;
+use regex::{Captures, regex};
 
 /// The URL parameter that marks a form's search boxes as typed text. The value names the table.
 const TYPED: &str = "typed";
-
-/// Returns true if a URL parameter comes from a search box. The parameter `base` is the Compare page's second box.
-fn is_box(name: &str) -> bool {
-    metlog_reports::chart::is_search(name) || name == "base"
-}
 
 /// Renders the hidden input that makes a form's search boxes accept free-form text.
 pub(crate) fn marker(table: Table) -> Html {
@@ -47,9 +47,10 @@ pub(crate) async fn write_out(request: Request, next: Next) -> Response {
     }
     // A search of a report's rows stays as it was typed.
     let is_of_report = Keys::from_fields(&parameters, "").report().is_some();
+    let zone = parameters.iter().find(|(key, _)| key == "zone").and_then(|(_, name)| Calendar::from_name(name));
     let mut texts = Vec::new();
     for (_, text) in parameters.iter_mut().filter(|(key, _)| is_box(key) && !is_of_report) {
-        let written = typed::write_out(table, text);
+        let written = in_zone(&typed::write_out(table, text), zone.unwrap_or_default());
         if written != text.trim() {
             texts.push((as_typed::KEY.to_owned(), text.trim().to_owned()));
         }
@@ -58,6 +59,22 @@ pub(crate) async fn write_out(request: Request, next: Next) -> Response {
     parameters.extend(texts);
     let parameters = parameters.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     Redirect::to(&address(path, parameters)).into_response()
+}
+
+/// Reads the times that a filter compares in the zone in which the page shows times, and writes them in UTC.
+fn in_zone(filter: &str, calendar: Calendar) -> String {
+    // The first alternative skips quoted text.
+    let compared =
+        regex!(r#""(?:\\"|[^"])*"|((?:^|[ (])(?:timestamp|received_at) ?[!<=>]+ ?)("\d{4}-[^"]*"|\d{4}-[^ ()]*)"#);
+
+    let written = compared.replace_all(filter, |found: &Captures<'_>| {
+        let read = |calendar| moment_in(calendar, found.get(2)?.as_str().trim_matches('"'), 0);
+        match read(calendar).filter(|at| Some(*at) != read(Calendar::default())) {
+            Some(at) => format!("{}{}", &found[1], iso(at)),
+            None => found[0].to_owned(),
+        }
+    });
+    written.into_owned()
 }
 
 /// Renders a warning if the filter in a box probably does not mean what the user intended.

@@ -11,6 +11,7 @@ use super::reports::edit::NEW_ALERT;
 use crate::cell::{ago, time, to_the_second};
 use crate::part::block;
 use crate::part::save::described;
+use crate::part::scope;
 use crate::part::scroll::ScrollTable;
 use crate::part::spark;
 use crate::query::ViewError;
@@ -106,12 +107,7 @@ async fn show(library: Library, request: RequestContext) -> Page {
             button.primary type="submit" { "Search" }
         }
         div.chips {
-            @for (key, all) in [("service", "All services"), (ENVIRONMENT, "All environments")] {
-                @if let Some(name) = request.get(key) { span.chip {
-                    code { (key) "=" (visible(name)) }
-                    a href=(request.here_with(&[(key, "")])) title=(all) { "×" span.sr { " " (all) } }
-                } }
-            }
+            (scope::chips(&request))
             @if request.rights.can_edit() {
                 a.button.save href=(alert_link(&request)) { "Alert on new and regressed ones" }
             }

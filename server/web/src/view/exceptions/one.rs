@@ -12,11 +12,11 @@ use crate::text::{self, visible, visible_plain};
 use crate::view::page::Page;
 use arrow::array::{ArrayRef, AsArray};
 use maud::{Html, html};
-use metlog_incidents::version::in_environment;
 use metlog_model::table::Table;
 use metlog_read::exception::{self, Frame, Raised, Thrown};
 use metlog_read::filter::{Operator, term};
 use metlog_read::service::entries;
+use metlog_reports::chart::all_of;
 use metlog_reports::exceptions::{self, Exception, Status};
 use metlog_reports::number::{grouped, iso, span};
 use metlog_reports::range::Range;
@@ -40,10 +40,10 @@ pub(super) async fn show(library: Library, mut request: RequestContext) -> Page 
         let start = exceptions::history_start(&request.range);
         request.parameters.retain(|(name, _)| name != "from" && name != "to");
         request.parameters.push(("from".to_owned(), iso(start)));
-        request.range = Range { from: iso(start), to: "now".to_owned(), start, end: request.now };
+        request.set_range(Range { from: iso(start), to: "now".to_owned(), start, end: request.now });
         found = look_up(&request, &library).await;
     }
-    let list = request.link(PATH, &[(ENVIRONMENT, request.get(ENVIRONMENT).unwrap_or_default())]);
+    let list = request.link(PATH, &[("service", "")]);
     let back = html! { a href=(list) { "All exceptions" } };
     let Some((inbox, exception)) = found.as_ref().ok().and_then(|inbox| Some((inbox, inbox.all.first()?))) else {
         let mut page = request.page("Exception");
@@ -86,8 +86,8 @@ async fn look_up(request: &RequestContext, library: &Library) -> Result<Inbox, V
 
 fn summary(request: &RequestContext, exception: &Exception, status: Status, users: &[read::Share], back: Html) -> Html {
     let service = term("service", Operator::Equal, &exception.service);
-    let there = exception.environment.as_ref().map(|name| format!(" {}", in_environment(Table::Messages, name)));
-    let search = format!("{service} severity<=warning exception={}{}", exception.id, there.unwrap_or_default());
+    let occurrences = format!("severity<=warning exception={}", exception.id);
+    let search = all_of([service, request.scope.in_environment(Table::Messages), occurrences]);
     html! { section.card.exception #summary {
         @if !exception.text.is_empty() { p.said { (visible(&exception.text)) } }
         dl {

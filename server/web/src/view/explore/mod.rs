@@ -4,6 +4,7 @@
 //! `export` writes files. Without scripts the editor is a text area, and submitting the form loads a page with the
 //! result.
 pub(super) mod export;
+mod local_times;
 mod panels;
 mod result;
 mod schema;

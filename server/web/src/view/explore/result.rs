@@ -2,6 +2,7 @@
 //!
 //! The pieces are sent in the order in which they become known. The style sheet moves the summary and the chart above
 //! the rows.
+use super::local_times::Zoned;
 use crate::cell::Cell;
 use crate::part::source::Origin;
 use crate::part::suggest::suggest_for;
@@ -62,11 +63,18 @@ pub(super) fn stream(request: RequestContext, statement: Statement) -> BoxStream
 
 type Pieces = mpsc::Sender<String>;
 
-async fn run(request: &RequestContext, statement: &Statement, pieces: &Pieces) {
+async fn run(request: &RequestContext, typed: &Statement, pieces: &Pieces) {
+    let zoned = Zoned::new(typed, request.calendar());
+    let statement = &zoned.statement;
+    if zoned.has_changed() {
+        say(pieces, html! { p.note.zoned { "Times without a zone were read in " (request.calendar().name()) "." } })
+            .await;
+    }
+
     let prepared = statement.over(&request.range).in_zone(request.calendar());
     let began = Instant::now();
     if let Err(error) = try_run(request, statement, &prepared, began, pieces).await {
-        say(pieces, failed(&prepared.filled, error, began.elapsed())).await;
+        say(pieces, failed(&zoned, &prepared.filled, error, began.elapsed())).await;
         say(pieces, about_parameters(request, statement, &prepared.filled)).await;
     }
 }
@@ -252,8 +260,8 @@ fn about_parameters(request: &RequestContext, statement: &Statement, filled: &Fi
 }
 
 /// Renders an error, with the position mapped back to the query as the user wrote it.
-fn failed(filled: &Filled, error: ViewError, took: Duration) -> Html {
-    let place = error.position.map(|(line, column)| filled.place(line, column));
+fn failed(zoned: &Zoned, filled: &Filled, error: ViewError, took: Duration) -> Html {
+    let place = error.position.map(|(line, column)| zoned.typed_place(filled.place(line, column)));
     html! {
         div.fault role="alert" data-line=[place.map(|(line, _)| line)] data-column=[place.map(|(_, column)| column)] data-ms=(took.as_millis()) {
             p { strong { "Query failed. " } span.message { (visible(&error.message)) } }

@@ -63,10 +63,11 @@ pub(crate) fn routes() -> Vec<Route> {
 /// Renders the tabs of the Logs view. Switching tabs keeps the search.
 pub(super) fn tabs(request: &RequestContext) -> Html {
     let here = if [PATTERNS, LIVE].contains(&request.path.as_str()) { PATH } else { &request.path };
-    let search = [("filter", request.get("filter").unwrap_or_default())];
+    let link =
+        |path: &str| if path == request.path { request.here_with(&[("skip", "")]) } else { request.link(path, &[]) };
     html! { nav.tabs aria-label="Logs" {
         @for (path, title) in [(PATH, "Search"), (CHART, "Chart"), (COMPARE, "Compare")] {
-            a href=(request.link(path, &search)) aria-current=[(path == here).then_some("page")] { (title) }
+            a href=(link(path)) aria-current=[(path == here).then_some("page")] { (title) }
         }
     } }
 }

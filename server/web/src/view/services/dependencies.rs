@@ -1,14 +1,13 @@
 //! The card of a service's dependencies: the services, databases, queues and hosts that the service calls, and the
 //! service's callers.
-mod sql;
-
 use super::one::Data;
 use super::service::Service;
 use super::totals::Totals;
 use crate::part::measure::{Measure, Periods, Unit};
 use crate::query::ViewError;
 use crate::text::{is_blank, visible};
-use crate::view::traces::peers;
+use crate::view::traces::edges;
+use crate::view::traces::peers::{self, Calls};
 use futures::future::try_join_all;
 use futures::try_join;
 use maud::{Html, html};
@@ -23,9 +22,9 @@ pub(super) async fn card(data: Data) -> Result<Html, ViewError> {
     if !data.has_spans().await? {
         return Ok(html! {});
     }
-    let each = service.periods.iter().map(|range| sql::counts(service, range));
+    let each = service.periods.iter().map(|range| edges::counts(&service.request, range));
     let mut peers: BTreeMap<(&str, String), Periods<Totals>> = BTreeMap::new();
-    for (period, calls) in try_join_all(each).await?.into_iter().enumerate() {
+    for (period, (calls, _)) in try_join_all(each).await?.into_iter().enumerate() {
         for call in calls {
             let peer = match (call.parent == service.name, call.child == service.name) {
                 (true, false) => (CALLS, call.child),
@@ -39,7 +38,7 @@ pub(super) async fn card(data: Data) -> Result<Html, ViewError> {
     let outside = outside(service).await?;
     let rows = html! { @for ((direction, peer), totals) in &peers { tr {
         @let (caller, callee) = if *direction == CALLS { (&service.name, peer) } else { (peer, &service.name) };
-        @let links = |are_failed| service.links("/explore", &[("sql", &sql::calls(service, caller, callee, are_failed))]);
+        @let links = |are_failed| service.links("/explore", &[("sql", &edges::calls(&service.request, caller, callee, are_failed))]);
         td.t { (direction) }
         th scope="row" { (Service { name: peer.clone(), ..service.clone() }.link()) }
         (Measure { unit: Unit::Count, values: totals.map(|totals| Some(totals.count)), links: links(false) }.cell())
@@ -64,10 +63,11 @@ async fn outside(service: &Service) -> Result<Html, ViewError> {
     Ok(html! { @for peer in &now { @if let Some(own) = totals(peer) { tr {
         @let earlier = before.iter().find(|other| other.name == peer.name).and_then(totals);
         @let totals = [own, earlier.unwrap_or_default()];
-        @let links = |are_failed| service.periods.each_ref().map(|range| peers::link(peer, request, range, &sql::from_service(service, are_failed)));
+        @let calls = Calls { peer, caller: Some(&service.name), environment: service.environment.as_deref() };
+        @let links = |more| service.periods.each_ref().map(|range| calls.link(request, range, more, ""));
         td.t { (CALLS) }
         th scope="row" { (visible(&peer.name)) " " span.note { (peer.kind) } }
-        (Measure { unit: Unit::Count, values: totals.map(|of| Some(of.count)), links: links(false) }.cell())
-        (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: links(true) }.cell())
+        (Measure { unit: Unit::Count, values: totals.map(|of| Some(of.count)), links: links("") }.cell())
+        (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: links("status=error") }.cell())
     } } } })
 }

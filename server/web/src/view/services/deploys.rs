@@ -43,13 +43,15 @@ pub(super) fn marks(deploys: &[Deploy]) -> Html {
 }
 
 /// Serves the deploys as JSON, for charts on pages that do not embed them. `service` parameters limit the result to
-/// these services.
+/// these services, and `environment` to that one.
 pub(super) async fn as_json(request: RequestContext) -> Result<Response, ViewError> {
     let services: Vec<&str> = request.all("service").collect();
     let only = services.first().filter(|_| services.len() == 1).map(|name| Service::new(&request, name));
     let activity = Activity::read(&request, only.as_ref()).await?;
     let headers = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")];
     let mut deploys = find(&request, &activity);
+    let there = request.scope.environment.as_deref();
+    deploys.retain(|deploy| deploy.environment.is_empty() || there.is_none_or(|name| deploy.environment == name));
     deploys.retain(|deploy| services.len() < 2 || services.contains(&deploy.service.as_str()));
     Ok((headers, for_charts(&deploys)).into_response())
 }

@@ -21,7 +21,7 @@ pub(super) async fn card(data: Data) -> Result<Html, ViewError> {
     let has_failed = data.spans.get().await?.by_name().values().any(|[totals, _]| totals.errors > 0.0);
     let groups = if has_errors { read::in_messages(service).await? } else { Vec::new() };
     let new = new_exceptions(service, &groups).await?;
-    let all = service.request.link("/messages/patterns", &[("filter", &service.rows(Table::Messages, ERRORS))]);
+    let all = service.request.link("/messages/patterns", &[("filter", &service.search(Table::Messages, ERRORS))]);
     Ok(html! {
         @if let Some(Group { total, .. }) = groups.first() {
             @let rows = html! { @for group in &groups { (row(service, group, new.contains(&group.exception.as_str()))) } };

@@ -36,6 +36,7 @@ pub(super) use health::Health;
 
 use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
+use crate::request::scope::Scope;
 use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
@@ -76,6 +77,7 @@ pub(super) fn home_page(request: &RequestContext) -> Option<Page> {
     request.path = PATH.to_owned();
     request.parameters.retain(|(key, _)| key != "service");
     request.parameters.push(("service".to_owned(), name.to_owned()));
+    request.scope = Scope::from_address(PATH, &request.parameters);
     Some(one::page(Service::new(&request, name)))
 }
 

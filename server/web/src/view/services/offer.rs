@@ -62,14 +62,15 @@ pub(super) fn of_chart(
 
 /// Returns the description of one chart. `percentiles` lists the lines of a chart of request time, as in `p50,p95`.
 fn describe(service: &Service, source: Option<&Source>, subject: Subject, percentiles: &str) -> Keys {
-    let rows = |more: &str| Keys::default().with("filter", &service.rows(Table::Messages, more));
-    let spans = || Keys::new([("filter", &*service.rows(Table::Spans, REQUESTS)), ("of", "spans"), ("scaled", "true")]);
+    let rows = |more: &str| Keys::default().with("filter", &service.search(Table::Messages, more));
+    let spans =
+        || Keys::new([("filter", &*service.search(Table::Spans, REQUESTS)), ("of", "spans"), ("scaled", "true")]);
     let timer = |name: &str, statistics: &str| {
         let keys = Keys::new(statistics.split(',').map(|statistic| ("stat", statistic)));
         keys.with("kind", "metric")
             .with("type", "timer")
             .with("name", name)
-            .with("find", &service.rows(Table::Metrics, ""))
+            .with("find", &service.search(Table::Metrics, ""))
     };
     match (subject, source) {
         (Subject::ErrorMessages, _) => rows(ERRORS),

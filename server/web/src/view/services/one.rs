@@ -20,6 +20,15 @@ use metlog_model::table::Table;
 use metlog_read::service::OF_MESSAGE;
 
 const USERS: &str = "Unique users per day";
+/// The title and the path of each view that the page has a button for.
+const VIEWS: [(&str, &str); 6] = [
+    ("Logs", "/messages"),
+    ("Chart", "/messages/chart"),
+    ("Live", "/live"),
+    ("Metrics", "/series"),
+    ("Traces", "/traces"),
+    ("Exceptions", "/exceptions"),
+];
 
 fn shared_totals(service: &Service, rows: Rows, by: &str) -> SharedQuery<Groups> {
     let service = service.clone();
@@ -76,8 +85,7 @@ impl Data {
     }
 }
 
-pub(super) fn page(mut service: Service) -> Page {
-    service.environment = service.request.get("environment").map(str::to_owned);
+pub(super) fn page(service: Service) -> Page {
     let mut page = service.request.page(service.name.clone());
     page.now(links(&service));
     let bucket = trends::bucket(&service.request, "timestamp");
@@ -166,17 +174,10 @@ fn left_out(service: &Service) -> Html {
 /// Renders links to the other views, narrowed to the service.
 fn links(service: &Service) -> Html {
     let request = &service.request;
-    let messages = service.rows(Table::Messages, "");
-    let environment = service.environment.as_deref().unwrap_or_default();
-    let new_alert = request.link(NEW_ALERT, &[("query.filter", &service.rows(Table::Messages, "severity<=error"))]);
+    let new_alert = request.link(NEW_ALERT, &[("query.filter", &service.search(Table::Messages, "severity<=error"))]);
     html! {
         p.actions {
-            a.button href=(request.link("/messages", &[("filter", &messages)])) { "Logs" }
-            a.button href=(request.link("/messages/chart", &[("filter", &messages)])) { "Chart" }
-            a.button href=(request.link("/live", &[("filter", &messages)])) { "Live" }
-            a.button href=(service.chart_link("")) { "Metrics" }
-            a.button href=(request.link("/traces", &[("filter", &service.rows(Table::Spans, ""))])) { "Traces" }
-            a.button href=(request.link("/exceptions", &[("service", &service.name), ("environment", environment)])) { "Exceptions" }
+            @for (title, path) in VIEWS { a.button href=(request.link(path, &[])) { (title) } }
             a.button href=(request.link("/reports", &[("service", &service.name)])) { "Reports" }
             @if request.rights.can_edit() { a.button href=(new_alert) { "New alert" } }
         }

@@ -6,14 +6,14 @@ use crate::request::RequestContext;
 use metlog_incidents::version::{environment_of, in_environment};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
-use metlog_read::filter::{Filter, Operator, term};
+use metlog_read::filter::{Filter, Operator, environment, term};
 use metlog_reports::range::Range;
 use metlog_reports::window;
 
 pub(super) use metlog_incidents::Source;
 pub(super) use metlog_incidents::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
 
-/// Parses a filter. Queries and links use the same filter text, so that a number matches the rows behind its link.
+/// Parses a filter. Queries and links share their terms, so that a number matches the rows behind its link.
 pub(super) fn filter(table: Table, text: &str) -> Result<Filter, ViewError> {
     Filter::parse(table, text).map_err(|error| ViewError::new(format!("invalid name: {error}")))
 }
@@ -39,7 +39,7 @@ impl Service {
         Service {
             request: request.clone(),
             name: name.to_owned(),
-            environment: None,
+            environment: request.scope.environment.clone(),
             periods: measure::periods(request),
         }
     }
@@ -48,6 +48,14 @@ impl Service {
     pub(super) fn rows(&self, table: Table, more: &str) -> String {
         let rows = format!("{} {more}", term("service", Operator::Equal, &self.name));
         format!("{} {}", rows.trim_end(), self.in_environment(table)).trim_end().to_owned()
+    }
+
+    /// Like [`Service::rows`], as people would write it: for links, and for what they save. Only `rows` can be answered
+    /// from precomputed counts.
+    pub(super) fn search(&self, table: Table, more: &str) -> String {
+        let service = term("service", Operator::Equal, &self.name);
+        let there = self.environment.as_ref().map(|name| format!(" {}", environment::search(table, name)));
+        format!("{service}{} {more}", there.unwrap_or_default()).trim_end().to_owned()
     }
 
     /// Returns the SQL for the distinct values of `value` in the service's rows of the range, as the column `name`.
@@ -93,11 +101,11 @@ impl Service {
     }
 
     pub(super) fn message_links(&self, more: &str) -> Periods<String> {
-        self.links("/messages", &[("filter", &self.rows(Table::Messages, more))])
+        self.links("/messages", &[("filter", &self.search(Table::Messages, more))])
     }
 
     pub(super) fn span_links(&self, more: &str, sort: &str) -> Periods<String> {
-        self.links("/traces", &[("filter", &self.rows(Table::Spans, more)), ("results", "spans"), ("sort", sort)])
+        self.links("/traces", &[("filter", &self.search(Table::Spans, more)), ("results", "spans"), ("sort", sort)])
     }
 
     /// Returns, for each period, the URL of the rows in which the service's requests are counted.
@@ -134,8 +142,8 @@ impl Service {
         })
     }
 
-    /// Returns the URL of the Metrics page with all of the service's series listed, and `name` charted unless empty.
+    /// Returns the URL of the Metrics page with all of the service's series listed, and `name` charted.
     pub(super) fn chart_link(&self, name: &str) -> String {
-        self.request.link("/series", &[("find", &self.rows(Table::Metrics, "")), ("name", name)])
+        self.request.link("/series", &[("find", &self.search(Table::Metrics, "")), ("name", name)])
     }
 }

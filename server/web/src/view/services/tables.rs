@@ -41,7 +41,7 @@ pub(super) async fn routes(data: Data) -> Result<Html, ViewError> {
             @for measure in Requests::new(Source::Spans, totals).measures(service, &narrowed).iter().flatten() { (measure.cell()) }
         }
     };
-    let spans = service.rows(Table::Spans, "");
+    let spans = service.search(Table::Spans, "");
     let by_name = [("filter", &*spans), ("by", "name"), ("scaled", "true"), ("measure", "p95"), ("field", "duration")];
     Ok(html! {
         (table(routes, "route", &REQUEST_TITLES, &[], row))

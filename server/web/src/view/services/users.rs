@@ -63,7 +63,7 @@ pub(super) async fn card(service: Service, in_range: f64) -> Result<Html, ViewEr
     let series =
         vec![Series { name: "users".to_owned(), values: times.iter().map(|day| Some(of_day(*day)[0])).collect() }];
     let range = times.first().map(|first| (*first, shifted(midnight(end - 1), 1)));
-    let with_user = service.rows(Table::Messages, &term(&format!("fields.{field}"), Operator::Matches, ""));
+    let with_user = service.search(Table::Messages, &term(&format!("fields.{field}"), Operator::Matches, ""));
     let behind =
         Links { bucket: DAY, all: link(request, &days, "/messages", &[("filter", &with_user)]), series: Vec::new() };
     let rows = html! { @for (&day, &[users, messages]) in counts.iter().rev() {

@@ -61,13 +61,13 @@ async fn table(service: &Service) -> Result<Html, ViewError> {
         @let link = |path: &str, more: &[(&str, &str)]| [measure::link(request, &both[0], path, more), String::new()];
         @let of_spans = |unit, value: fn(Totals) -> Option<f64>, status: &str, sort: &str| {
             let own = of_version(SPAN_KEYS.into_iter().map(str::to_owned), name);
-            let filter = service.rows(Table::Spans, &format!("{REQUESTS} {own} {status}"));
+            let filter = service.search(Table::Spans, &format!("{REQUESTS} {own} {status}"));
             let links = link("/traces", &[("filter", &filter), ("results", "spans"), ("sort", sort)]);
             Measure { unit, values: compared.map(|version| value(requests.get(version?)?[0])), links }
         };
         @let of_messages = |unit, value: fn(&Seen) -> f64| {
             let own = of_version(version::FIELDS.into_iter().map(|key| format!("fields.{key}")), name);
-            let links = link("/messages", &[("filter", &service.rows(Table::Messages, &format!("{ERRORS} {own}")))]);
+            let links = link("/messages", &[("filter", &service.search(Table::Messages, &format!("{ERRORS} {own}")))]);
             Measure { unit, values: compared.map(|version| logged.get(version?).map(value)), links }
         };
         tr {

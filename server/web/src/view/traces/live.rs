@@ -1,17 +1,16 @@
 //! The page of live spans, which lists the newest spans and reloads periodically.
 mod read;
 
-use super::{colour, format, tabs};
+use super::{colour, format, searched, tabs_and_search};
 use crate::cell::time;
 use crate::part::block;
 use crate::part::scroll::ScrollTable;
-use crate::part::search::typed;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Html, html};
-use metlog_model::table::Table;
+use metlog_reports::chart::all_of;
 
 /// The number of seconds between reloads.
 const SECONDS: u32 = 2;
@@ -19,22 +18,14 @@ const SECONDS: u32 = 2;
 pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Live spans").in_section("Traces");
     page.refresh(SECONDS);
-    page.now(tabs(&request));
-    page.now(html! {
-        section.card { form.inline method="get" action="/traces/live" {
-            label { "Filter" input name="filter" value=(typed::shown(&request, Table::Spans, request.get("filter").unwrap_or_default())) spellcheck="false" placeholder="status=error"; }
-            @if let Some(zone) = request.get("zone") { input type="hidden" name="zone" value=(zone); }
-            (typed::marker(Table::Spans))
-            button type="submit" { "Show" }
-        } (typed::hint(&request, Table::Spans, "filter")) }
-    });
+    page.now(tabs_and_search(&request));
     page.later("As they arrive", rows(request));
     page
 }
 
 async fn rows(request: RequestContext) -> Result<Html, ViewError> {
-    let filter = request.get("filter").map(|text| super::search::filter(text, "filter")).transpose()?;
-    let rows = read::newest(&request, filter.as_ref()).await?;
+    let filter = super::search::filter(&all_of(searched(&request)), "filter")?;
+    let rows = read::newest(&request, &filter).await?;
     if rows.is_empty() {
         return Ok(block::empty("No spans in the last ten minutes.", "They are shown here as they arrive."));
     }

@@ -5,9 +5,9 @@
 //! [front] --> [shop] --> [bank]
 //!    \____________________^         a call that skips a column runs below the boxes
 //! ```
-use super::peers;
+use super::peers::{self, Calls};
 use super::waterfall::number;
-use super::{colour, format, tabs, traces};
+use super::{colour, edges, format, tabs_and_search};
 use crate::part::block;
 use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
@@ -18,6 +18,7 @@ use futures::join;
 use maud::{Html, html};
 use metlog_engine::trace::Dependency;
 use metlog_incidents::figures::Figures;
+use metlog_model::table::Table;
 use metlog_reports::number::{counted, grouped};
 use std::collections::{BTreeMap, HashMap};
 
@@ -37,34 +38,37 @@ const LETTERS: usize = 22;
 
 pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Service map").in_section("Traces");
-    page.now(tabs(&request));
+    page.now(tabs_and_search(&request));
     page.later("Calls between services", of_range(request));
     page
 }
 
 async fn of_range(request: RequestContext) -> Result<Html, ViewError> {
-    let nanos = |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000);
-    let traces = traces(&request)?;
-    let between = traces.dependencies(nanos(request.range.start), nanos(request.range.end));
+    let [service, environment] = [&request.scope.service, &request.scope.environment].map(Option::as_deref);
+    let between = edges::counts(&request, &request.range);
     // Finding outside dependencies (databases, queues and hosts) reads every span, which can fail for a long range. The
     // calls between services come from precomputed summaries of traces, so draw them even after such a failure.
-    let (between, dependencies) = join!(between, peers::dependencies(&request, &request.range, None));
+    let (between, dependencies) = join!(between, peers::dependencies(&request, &request.range, service));
     let (mut edges, partial) = between?;
     edges.retain(|edge| edge.parent != edge.child);
+    edges.retain(|edge| service.is_none_or(|name| edge.parent == name || edge.child == name));
     let mut outside = BTreeMap::new();
     for peer in dependencies.iter().flatten() {
         // Adding the kind to the name also keeps the dependency apart from a service of the same name.
         let name = format!("{} ({})", peer.name, peer.kind);
         for caller in peer.callers() {
-            let Figures { stored, stored_errors, .. } = peer.calls_from(caller).unwrap_or_default();
+            let Some(Figures { stored, stored_errors, .. }) = peer.calls_in(caller, environment) else { continue };
             let [calls, errors] = [stored, stored_errors].map(|count| count as u64);
             edges.push(Dependency { parent: caller.clone(), child: name.clone(), calls, errors });
         }
-        outside.insert(name, peers::link(peer, &request, &request.range, ""));
+        outside.insert(name, Calls { peer, caller: service, environment }.link(&request, &request.range, "", ""));
     }
     let shows_shares = edges.iter().all(|edge| edge.errors == 0) || has_every_span(&request).await;
     Ok(html! {
         (block::partial(partial.as_deref()))
+        @if !request.scope.rest(Table::Spans).is_empty() {
+            p.banner { "Only a service and an environment narrow the map. The other terms apply where its links lead." }
+        }
         @if let Err(error) = &dependencies {
             p.banner.warn { "Databases, queues and hosts are missing: " (visible(&error.message)) }
         }

@@ -3,6 +3,7 @@
 mod calls;
 mod detail;
 mod diff;
+pub(super) mod edges;
 mod export;
 mod flame;
 mod format;
@@ -23,11 +24,13 @@ mod upload;
 mod waterfall;
 
 use crate::part::colour::colour;
+use crate::part::search::{bar, typed};
 use crate::partial;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::route::Route;
 use maud::{Html, html};
+use metlog_model::table::Table;
 use metlog_read::filter::{Operator, term};
 use metlog_reports::chart::all_of;
 use metlog_traces::find::{Traces, shown_service};
@@ -35,6 +38,17 @@ use std::sync::Arc;
 
 /// The path of the page that compares two traces.
 const DIFF: &str = "/traces/diff";
+
+const COMPARE: &str = "/traces/compare";
+/// The path and the title of each tab.
+const TABS: [(&str, &str); 6] = [
+    ("/traces", "Search"),
+    ("/traces/chart", "Chart"),
+    ("/traces/services", "Operations"),
+    ("/traces/map", "Map"),
+    (COMPARE, "Compare"),
+    ("/traces/live", "Live"),
+];
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -74,35 +88,50 @@ fn duration_terms(request: &RequestContext) -> impl Iterator<Item = String> {
 
 /// Returns the URL's search as two filters, so that the Compare tab can contrast the matches with similar spans.
 ///
-/// The first filter selects the service and operation (span name), unless the URL gives this filter in the parameter
-/// `base`. The second has the other conditions on spans.
+/// The first filter selects the service, the environment and the operation (span name). The second has the other
+/// conditions on spans.
 fn searched(request: &RequestContext) -> [String; 2] {
-    let service = request
-        .get("service")
-        .map(|name| term("service", Operator::Equal, if name == shown_service("") { "" } else { name }));
-    let among = service.into_iter().chain(request.get("operation").map(|name| term("name", Operator::Equal, name)));
+    let scope = &request.scope;
+    let service = scope.service.as_deref().map(|name| if name == shown_service("") { "" } else { name });
+    let among = [
+        service.map(|name| term("service", Operator::Equal, name)),
+        Some(scope.in_environment(Table::Spans)),
+        request.get("operation").map(|name| term("name", Operator::Equal, name)),
+    ];
     let selected = [
-        request.get("filter").map(str::to_owned),
+        Some(scope.rest(Table::Spans)),
         (request.get("errors") == Some("1")).then(|| "status=error or attributes.error=true".to_owned()),
     ];
-    let selected = selected.into_iter().flatten().chain(duration_terms(request));
-    [request.get("base").map_or_else(|| all_of(among), str::to_owned), all_of(selected)]
+    [all_of(among.into_iter().flatten()), all_of(selected.into_iter().flatten().chain(duration_terms(request)))]
 }
 
-/// Renders the tabs of the Traces view. The tabs that take a search keep the current one.
+/// Renders the tabs of the Traces view, which keep the search.
 pub(super) fn tabs(request: &RequestContext) -> Html {
     let [among, selected] = searched(request);
     let whole = all_of([among.clone(), selected.clone()]);
-    let tabs = [
-        ("/traces", "Search", vec![("filter", whole.as_str())]),
-        ("/traces/chart", "Chart", vec![("filter", whole.as_str())]),
-        ("/traces/services", "Operations", Vec::new()),
-        ("/traces/map", "Map", Vec::new()),
-        // Compare contrasts the matching spans with the other spans of the same service and operation.
-        ("/traces/compare", "Compare", vec![("base", among.as_str()), ("filter", selected.as_str())]),
-        ("/traces/live", "Live", Vec::new()),
-    ];
-    html! { nav.tabs aria-label="Traces" { @for (path, title, search) in tabs {
-        a href=(request.link(path, &search)) aria-current=[(request.path == path).then_some("page")] { (title) }
+    let link = |path: &str| match path {
+        // Compare contrasts the matching spans with the other spans of the same service, environment and operation.
+        COMPARE if request.path == COMPARE => request.here_with(&[]),
+        COMPARE => request.link(path, &[("base", &among), ("filter", &selected)]),
+        _ => request.link(path, &[("filter", &whole)]),
+    };
+
+    html! { nav.tabs aria-label="Traces" { @for (path, title) in TABS {
+        a href=(link(path)) aria-current=[(request.path == path).then_some("page")] { (title) }
     } } }
+}
+
+/// Renders the tabs, and a search box for a tab that has no other controls.
+fn tabs_and_search(request: &RequestContext) -> Html {
+    let search = typed::shown(request, Table::Spans, &all_of(searched(request)));
+
+    html! {
+        (tabs(request))
+        form.search method="get" action=(request.path) role="search" {
+            (bar::show("filter", &search, "service:cart env:production", None))
+            (request.frame(&["kinds", "scaled"]))
+            (typed::marker(Table::Spans))
+        }
+        (typed::hint(request, Table::Spans, "filter"))
+    }
 }

@@ -2,7 +2,7 @@
 //! service's operations.
 mod read;
 
-use super::{colour, format, tabs};
+use super::{colour, format, searched, tabs_and_search};
 use crate::cell::or_dash;
 use crate::part::block;
 use crate::part::chart::Links;
@@ -15,6 +15,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Html, html};
 use metlog_read::filter::{Operator, term};
+use metlog_reports::chart::all_of;
 use metlog_reports::number::{grouped, rate, with_unit};
 use read::{Totals, is_scaled};
 
@@ -22,10 +23,10 @@ use read::{Totals, is_scaled};
 const BUCKETS: i64 = 60;
 
 pub(super) async fn show(request: RequestContext) -> Page {
-    let service = request.get("service").map(str::to_owned);
+    let service = request.scope.service.clone();
     let title = service.as_ref().map_or_else(|| "Operations".to_owned(), |name| format!("Operations of {name}"));
     let mut page = request.page(title).in_section("Traces");
-    page.now(tabs(&request));
+    page.now(tabs_and_search(&request));
     match service {
         Some(name) => {
             let beside = html! { strong { (visible(&name)) } };
@@ -55,8 +56,14 @@ fn switch(request: &RequestContext) -> Html {
             " · Stored spans are counted; error rates and percentiles are weighted by sampling. "
             (link("scaled", "on", "Scale by sampling probability"))
         }
-        @if request.get("service").is_some() { " · " (link("service", "", "All services")) }
+        @if request.scope.service.is_some() { " · " a href=(of_service(request, "")) { "All services" } }
     } }
+}
+
+/// Returns the URL of this page for another service, or for all if `name` is empty.
+fn of_service(request: &RequestContext, name: &str) -> String {
+    let [kinds, scaled] = ["kinds", "scaled"].map(|key| (key, request.get(key).unwrap_or_default()));
+    request.link(&request.path, &[("service", name), kinds, scaled])
 }
 
 /// Renders links to the operations of each service. The numbers for whole services are on the Services page.
@@ -66,7 +73,7 @@ async fn services(request: RequestContext) -> Result<Html, ViewError> {
         @if names.is_empty() { (block::empty("No spans in this time range.", "")) }
         p.chips {
             @for name in names.iter().filter(|name| !name.is_empty()) {
-                a href=(request.here_with(&[("service", name)])) {
+                a href=(of_service(&request, name)) {
                     span class={ "service " (colour(name)) } { (visible(name)) }
                 }
             }
@@ -104,13 +111,13 @@ async fn table(request: RequestContext) -> Result<Html, ViewError> {
 }
 
 fn traces_of(request: &RequestContext, operation: &str) -> String {
-    let service = request.get("service").unwrap_or_default();
+    let service = request.scope.service.as_deref().unwrap_or_default();
     request.link("/traces", &[("service", service), ("operation", operation), ("sort", "longest")])
 }
 
 async fn course(request: RequestContext, title: &str, value: &str, unit: &str) -> Result<Html, ViewError> {
     let bucket = request.range.bucket_seconds(BUCKETS);
-    let column = if request.get("service").is_some() { "name" } else { "service" };
+    let column = if request.scope.service.is_some() { "name" } else { "service" };
     let rows = read::trend(&request, column, value, bucket).await?;
     let missing = if unit == "/s" { Missing::Zero } else { Missing::Gap };
     let pivot = Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing };
@@ -127,14 +134,15 @@ async fn course(request: RequestContext, title: &str, value: &str, unit: &str) -
     let scaled = if is_scaled(&request) && unit == "/s" { ", scaled by sampling probability" } else { "" };
     chart.caption = format!("{title} by {column}{scaled}");
     chart.unit = unit.to_owned();
+    let search = all_of(searched(&request));
     let links = Links::by_name(&chart, bucket, |name| {
         let terms = [
-            request.get("service").map(|service| term("service", Operator::Equal, service)),
+            Some(search.clone()),
             name.map(|name| term(column, Operator::Equal, name)),
-            (request.get("kinds") != Some("all")).then(|| "(kind=server or kind=consumer)".to_owned()),
+            (request.get("kinds") != Some("all")).then(|| "kind=server or kind=consumer".to_owned()),
             (unit == "%").then(|| "status=error".to_owned()),
         ];
-        let filter = terms.into_iter().flatten().collect::<Vec<_>>().join(" and ");
+        let filter = all_of(terms.into_iter().flatten());
         let sort = if unit == "ms" { "longest" } else { "" };
         request.link("/traces", &[("filter", &filter), ("results", "spans"), ("sort", sort)])
     });

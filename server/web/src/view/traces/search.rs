@@ -19,7 +19,6 @@ use metlog_engine::trace::{Span, Status, Value};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::chart::{Description, Keys, all_of};
-use metlog_reports::number::grouped;
 use metlog_traces::find::{Order, Search};
 
 /// The number of results on a page, unless the URL gives another.
@@ -174,7 +173,7 @@ async fn form(request: RequestContext) -> Result<Html, ViewError> {
                 input type="checkbox" name="errors" form=(FORM) value="1" checked[has_errors] data-submits;
                 "errors only"
             }
-            span.files { (save_links(&request)) a href=(request.link("/traces", &[])) { "Clear" } }
+            span.files { (save_links(&request)) a href=(request.link("/traces", &[("filter", "")])) { "Clear" } }
         }
         (typed::hint(&request, Table::Spans, "filter"))
         div.saved hidden { h3 { "Saved searches" } ul {} }

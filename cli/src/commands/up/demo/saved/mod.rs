@@ -25,7 +25,7 @@ const PRODUCT_PANELS: [DemoPanel; 7] = [
     (include_str!("product/items-by-country.toml"), 6),
 ];
 
-const ALERT: &str = "\n[alert]\ncolumn = \"total\"\nthreshold = \"> 20\"\nwindow = \"30m\"\nevery = \"10s\"\n";
+const ALERT: &str = "\n[alert]\ncolumn = \"total\"\nthreshold = \"> 20\"\nwindow = \"1h\"\nevery = \"10s\"\n";
 const SHOP: &str =
     "title = \"Demo shop\"\nanswers = \"Is the shop selling? Click a bar to see its rows.\"\nfrom = \"-3h\"\n";
 const PRODUCT: &str =

@@ -30,6 +30,15 @@ async fn report(request: RequestContext) -> Result<Arc<Report>, ViewError> {
     Ok(Arc::new(reader.report(&request.range, request.now).await?))
 }
 
+/// Returns true if an incident affects this service and this environment, where they are given. Rows that name no
+/// environment may be in any.
+fn involves(incident: &Incident, service: Option<&str>, environment: Option<&str>) -> bool {
+    let is_there = |name: &String| name.is_empty() || environment.is_none_or(|wanted| wanted == name);
+
+    (incident.environments.is_empty() || incident.environments.keys().any(is_there))
+        && service.is_none_or(|name| incident.members.iter().any(|member| member.name == name))
+}
+
 /// Renders the section of incidents around `items`, and says what it lacks. `more` is the number of further incidents.
 fn section(request: &RequestContext, report: &Report, items: Html, more: usize) -> Html {
     html! {
@@ -65,13 +74,10 @@ impl Health {
     /// Renders a sentence for each incident, or for those that involve `service`. Renders nothing if the report has
     /// failed, because the card of services shows that error.
     pub(in crate::view) async fn incidents(self, service: Option<Service>) -> Html {
-        let involves = |it: &Incident, service: &Service| {
-            let is_there = it.environments.is_empty() || it.environments.keys().any(|name| service.may_be_in(name));
-            is_there && it.members.iter().any(|of| of.name == service.name)
-        };
         let Ok(report) = self.report.get().await else { return html! {} };
-        let all =
-            Vec::from_iter(report.incidents.iter().filter(|it| service.as_ref().is_none_or(|own| involves(it, own))));
+        let name = service.as_ref().map(|service| service.name.as_str());
+        let environment = service.as_ref().and_then(|service| service.environment.as_deref());
+        let all = Vec::from_iter(report.incidents.iter().filter(|it| involves(it, name, environment)));
         let lasting = all.iter().filter(|incident| incident.until.is_none()).count();
         let (shown, more) = all.split_at(all.len().min(INCIDENTS_MAX).min(lasting + RECOVERED_MAX));
         let items = html! { @if !shown.is_empty() { ul { @for it in shown { (sentence::item(&self.request, it)) } } } };

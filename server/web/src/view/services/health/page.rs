@@ -1,10 +1,11 @@
 //! The Incidents page, which describes each incident in a sentence and a timeline, and shows where slow requests lost
 //! time.
 use super::sentence::{badge, class, clock, item};
-use super::{Health, section};
+use super::{Health, involves, section};
 use crate::part::bars::{Bar, bars};
 use crate::part::block;
 use crate::part::save::NEW_ALERT;
+use crate::part::scope;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -22,8 +23,9 @@ pub(in crate::view) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Incidents");
     page.now(html! {
         p.actions {
+            (scope::chips(&request))
             @if request.get("cause").is_some() {
-                a.button href=(request.here_with(&[("cause", "")])) { "All incidents" }
+                a.button href=(request.here_with(&[("cause", ""), ("service", ""), ("environment", "")])) { "All incidents" }
             }
             @if request.rights.can_edit() { a.button href=(alert_link(&request)) { "Alert on incidents" } }
         }
@@ -43,7 +45,9 @@ fn alert_link(request: &RequestContext) -> String {
 async fn content(request: RequestContext) -> Result<Html, ViewError> {
     let report = Health::new(&request).report.get().await?;
     let cause = request.get("cause");
-    let incidents = Vec::from_iter(report.incidents.iter().filter(|it| cause.is_none_or(|cause| cause == it.cause)));
+    let [service, environment] = [&request.scope.service, &request.scope.environment].map(Option::as_deref);
+    let mut incidents = Vec::from_iter(report.incidents.iter().filter(|it| involves(it, service, environment)));
+    incidents.retain(|it| cause.is_none_or(|cause| cause == it.cause));
     let items = html! { @for incident in &incidents { div.incident {
         ul { (item(&request, incident)) }
         (timeline(incident, request.range.start.min(incident.since)..report.system.observed.end))

@@ -25,14 +25,25 @@ pub(super) fn badge(symptom: Option<Symptom>) -> Html {
     html! { span class={ "badge " (symptom.map_or("good", class)) } { (symptom.map_or("recovered", Symptom::name)) } }
 }
 
-fn url(request: &RequestContext, link: &Link) -> String {
-    let parameters = Vec::from_iter(link.parameters.iter().map(|(name, value)| (*name, value.as_str())));
+fn url(request: &RequestContext, incident: &Incident, link: &Link) -> String {
+    let mut parameters = link.parameters.clone();
+    if incident.environments.len() > 1 {
+        request.scope.narrow(link.path, &mut parameters);
+    }
+
+    let parameters = Vec::from_iter(parameters.iter().map(|(name, value)| (*name, value.as_str())));
     request.link(link.path, &parameters) + link.fragment
 }
 
-fn phrases(request: &RequestContext, phrases: &[Phrase]) -> Html {
+fn details(request: &RequestContext, incident: &Incident) -> String {
+    let environment = incident.members.first().and_then(|cause| cause.environment.as_deref());
+    let named = [("cause", incident.cause.as_str())].into_iter().chain(environment.map(|name| ("environment", name)));
+    request.link(PAGE, &Vec::from_iter(named))
+}
+
+fn phrases(request: &RequestContext, incident: &Incident, phrases: &[Phrase]) -> Html {
     html! { @for phrase in phrases { @match (&phrase.link, phrase.time) {
-        (Some(link), _) => a href=(url(request, link)) { (visible(&phrase.text)) },
+        (Some(link), _) => a href=(url(request, incident, link)) { (visible(&phrase.text)) },
         (None, Some(at)) => (clock(at)),
         (None, None) => (visible(&phrase.text)),
     } } }
@@ -43,12 +54,12 @@ pub(super) fn item(request: &RequestContext, incident: &Incident) -> Html {
     html! { li class=(symptom.map_or("over", class)) {
         (badge(symptom)) " "
         p { @for some in incident.sentence.chunk_by(|one, next| one.is_headline == next.is_headline) {
-            @if some[0].is_headline { strong { (phrases(request, some)) } } @else { (phrases(request, some)) }
+            @if some[0].is_headline { strong { (phrases(request, incident, some)) } } @else { (phrases(request, incident, some)) }
         } }
         " "
         span.further {
-            @if request.path != PAGE { a href=(request.link(PAGE, &[("cause", &incident.cause)])) { "Details" } " " }
-            @if let Some(link) = &incident.comparison { a href=(url(request, link)) { "Compare" } }
+            @if request.path != PAGE { a href=(details(request, incident)) { "Details" } " " }
+            @if let Some(link) = &incident.comparison { a href=(url(request, incident, link)) { "Compare" } }
         }
     } }
 }

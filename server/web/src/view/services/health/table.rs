@@ -11,7 +11,7 @@ use super::sentence::{badge, clock};
 use crate::part::measure::{Measure, Periods, Unit, pinned};
 use crate::request::RequestContext;
 use crate::text::visible;
-use crate::view::traces::peers;
+use crate::view::traces::peers::Calls;
 use maud::{Html, html};
 use metlog_incidents::figures::{Figures, Minutes};
 use metlog_incidents::{Episode, Node, Report};
@@ -40,6 +40,8 @@ struct Line<'l> {
     report: &'l Report,
     node: &'l Node,
     episodes: &'l [Episode],
+    /// The only environment that has symptoms, if there are others. The row's numbers and links are then about it.
+    environment: Option<&'l str>,
     /// The figures for each minute: a service's requests, or the calls to a dependency.
     minutes: Minutes,
     /// The recent period, whose numbers the row shows, and all the time before, which gives the usual level.
@@ -48,10 +50,23 @@ struct Line<'l> {
     recent: Figures,
 }
 
+/// Returns the environment in which all open incidents of a service or a dependency are.
+fn troubled_environment<'r>(report: &'r Report, node: &Node) -> Option<&'r str> {
+    let name = match node {
+        Node::Service(name) => name,
+        Node::Peer(at) => &report.system.peers[*at].name,
+    };
+    let members = report.incidents.iter().flat_map(|incident| &incident.members);
+    let mut each = members.filter(|it| it.name == *name && it.until.is_none()).map(|it| it.environment.as_deref());
+
+    each.next()?.filter(|first| each.all(|other| other == Some(first)))
+}
+
 impl<'l> Line<'l> {
     fn new(request: &'l RequestContext, report: &'l Report, node: &'l Node, episodes: &'l [Episode]) -> Line<'l> {
         let system = &report.system;
-        let minutes = system.requests(node);
+        let environment = troubled_environment(report, node);
+        let minutes = system.requests(node, environment);
         let end = system.observed.end;
         // Choose where the recent period starts. If the service has had no requests in the last minutes, reach back to
         // the last minute that has any. But never start before the latest beginning or end of an episode, or the
@@ -67,7 +82,7 @@ impl<'l> Line<'l> {
         let recent = Figures::sum(minutes.range(start..).map(|(_, figures)| figures));
         let first = minutes.keys().copied().fold(minute_of(system.observed.start), Micros::min);
         let periods = [pinned(start, end), pinned(first.min(start), start)];
-        Line { request, report, node, episodes, minutes, periods, recent }
+        Line { request, report, node, episodes, environment, minutes, periods, recent }
     }
 
     /// Returns the ongoing episodes, one for each symptom, worst first.
@@ -95,6 +110,7 @@ impl<'l> Line<'l> {
         let lasting = self.lasting();
         html! {
             @for episode in &lasting { " " (badge(Some(episode.symptom))) }
+            @if let Some(name) = self.environment { " " span.note { "in " (visible(name)) } }
             @match (lasting.iter().map(|episode| episode.since).min(), self.recovered()) {
                 (Some(since), _) => { " " span.note { "since " (clock(since)) } }
                 (None, Some(at)) => { " " (badge(None)) " " span.note { "at " (clock(at)) } }
@@ -152,23 +168,32 @@ impl<'l> Line<'l> {
         } }
     }
 
+    fn service(&self, name: &str) -> Service {
+        Service { environment: self.environment.map(str::to_owned), ..Service::new(self.request, name) }
+    }
+
     fn of_service(&self, name: &str) -> Html {
         let Some(sent) = self.report.system.services.get(name) else { return html! {} };
-        let service = Service { periods: self.periods.clone(), ..Service::new(self.request, name) };
+        let service = Service { periods: self.periods.clone(), ..self.service(name) };
         let links = |are_failed, sort: &str| match &sent.charts {
             Some(charts) if sort.is_empty() => service.links("/explore", &[("promql", &charts.rates)]),
             Some(charts) => service.links("/explore", &[("promql", &charts.p95)]),
             None => service.request_links(&sent.source, "", are_failed, sort),
         };
         let failed = (!sent.lacks_statuses).then(|| links(true, ""));
-        let errors = Figures::sum(sent.messages.range(self.periods[0].start..).map(|(_, figures)| figures)).errors;
-        let (usual, seconds) = self.usual(&sent.messages);
+
+        // A log may name no environment, even if the spans do.
+        let there = self.environment.and_then(|name| sent.messages_in(name));
+        let logging = Service { environment: there.as_ref().and(service.environment.clone()), ..service.clone() };
+        let messages = there.as_ref().unwrap_or(&sent.messages);
+        let errors = Figures::sum(messages.range(self.periods[0].start..).map(|(_, figures)| figures)).errors;
+        let (usual, seconds) = self.usual(messages);
         let usual = (seconds > 0.0).then(|| (usual.errors / seconds * self.recent_seconds()).round());
         html! { tr {
             th scope="row" { (service.link()) (self.state()) }
             (self.cells([failed, Some(links(false, "longest")), Some(links(false, ""))]))
             @if sent.messages.is_empty() { (unknown()) } @else {
-                @let links = service.message_links(ERRORS);
+                @let links = logging.message_links(ERRORS);
                 (Measure { unit: Unit::Count, values: [Some(errors), usual], links }.cell_with_usual())
             }
         } }
@@ -176,13 +201,14 @@ impl<'l> Line<'l> {
 
     fn of_peer(&self, at: usize) -> Html {
         let peer = &self.report.system.peers[at];
-        let links = |more| Some([peers::link(peer, self.request, &self.periods[0], more), String::new()]);
+        let calls = Calls { peer, caller: None, environment: self.environment };
+        let links = |more, sort| Some([calls.link(self.request, &self.periods[0], more, sort), String::new()]);
         html! { tr {
             th scope="row" { (visible(&peer.name)) " " span.note { (peer.kind) } (self.state()) }
-            (self.cells([links("and status = 'error'"), links(""), links("")]))
+            (self.cells([links("status=error", ""), links("", "longest"), links("", "")]))
             td.callers { @for (at, caller) in peer.callers().enumerate() {
                 @if at > 0 { ", " }
-                (Service::new(self.request, caller).link())
+                (self.service(caller).link())
             } }
         } }
     }

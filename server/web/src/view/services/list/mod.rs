@@ -7,6 +7,7 @@ use super::summary::Summary;
 use super::totals::Totals;
 use crate::part::block;
 use crate::part::measure::Measure;
+use crate::part::scope;
 use crate::request::RequestContext;
 use crate::text::is_blank;
 use crate::view::page::Page;
@@ -25,9 +26,10 @@ pub(super) fn page(request: RequestContext) -> Page {
         form.search method="get" action=(super::PATH) role="search" {
             label.sr for="find" { "Find a service" }
             input #find name="find" type="search" value=[request.get("find")] autocomplete="off" spellcheck="false" placeholder="part of a name";
-            (request.frame(&[]))
+            (request.frame(&["environment"]))
             button.primary type="submit" { "Find" }
         }
+        @if request.scope.environment.is_some() { div.chips { (scope::chips(&request)) } }
     });
     let note = html! { span.note { "Changes are from the previous period." } };
     let elsewhere = crate::part::search::empty::with_pasted_id(request.clone(), "find");

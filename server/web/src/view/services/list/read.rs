@@ -14,6 +14,7 @@ use crate::view::services::totals::{ByName, Group, Rows, of_sketches};
 use crate::view::services::trends;
 use futures::try_join;
 use metlog_incidents::conventions::HAS_FAILED;
+use metlog_incidents::version::in_environment;
 use metlog_model::table::Table;
 use metlog_model::window::LOSS_COUNTERS;
 use metlog_read::service::{OF_MESSAGE, OWNER_TAGS, prefixes, rules};
@@ -51,9 +52,16 @@ struct Point {
     p95: Option<f64>,
 }
 
+/// Returns the filter for the rows that match `more`, in the page's environment if it has one.
+fn there(request: &RequestContext, table: Table, more: &str) -> String {
+    let there = request.scope.environment.as_ref().map(|name| in_environment(table, name));
+    format!("{more} {}", there.unwrap_or_default()).trim().to_owned()
+}
+
 async fn courses(request: &RequestContext) -> Result<Courses, ViewError> {
     let range = &request.range;
-    let condition = format!("{} and ({})", range.condition("timestamp"), filter(Table::Spans, REQUESTS)?.to_sql());
+    let requests = filter(Table::Spans, &there(request, Table::Spans, REQUESTS))?.to_sql();
+    let condition = format!("{} and ({requests})", range.condition("timestamp"));
     let bucket = trends::bucket(request, "timestamp");
     let totals = durations::of_spans(&[("service", "service_name"), (&bucket, "at")], &condition);
     // Selecting only p95 lets the engine skip the other percentiles.
@@ -78,18 +86,21 @@ async fn courses(request: &RequestContext) -> Result<Courses, ViewError> {
 
 pub(super) async fn summaries(request: &RequestContext) -> Result<(BTreeMap<String, Summary>, Courses), ViewError> {
     let periods = periods(request);
-    let all_messages = Rows::Messages(String::new());
+    let all_messages = Rows::Messages(there(request, Table::Messages, ""));
     let of_spans = async {
-        let names = over(&periods, |time| format!("select service, count(*) as n from spans where {time} group by 1"));
+        let wanted = filter(Table::Spans, &there(request, Table::Spans, ""))?.to_sql();
+        let counts =
+            |time: &str| format!("select service, count(*) as n from spans where {time} and ({wanted}) group by 1");
+        let names = over(&periods, counts);
         let traced = request.query(&format!("select distinct service from ({names})")).await?.texts();
         if traced.is_empty() {
             return Ok((traced, ByName::new(), Courses::new()));
         }
-        let requests = Rows::Spans(REQUESTS.to_owned());
+        let requests = Rows::Spans(there(request, Table::Spans, REQUESTS));
         let (totals, courses) = try_join!(requests.totals(request, &periods, "service"), courses(request))?;
         Ok((traced, totals.by_name(), courses))
     };
-    let of_series = series_sql(&periods);
+    let of_series = series_sql(&periods, &filter(Table::Metrics, &there(request, Table::Metrics, ""))?.to_sql());
     let (messages, (traced, spans, courses), series) =
         try_join!(all_messages.totals(request, &periods, OF_MESSAGE), of_spans, request.query(&of_series))?;
     let mut services: BTreeMap<String, Summary> = BTreeMap::new();
@@ -104,7 +115,8 @@ pub(super) async fn summaries(request: &RequestContext) -> Result<(BTreeMap<Stri
         services.entry(name).or_default().requests = Some(Requests::new(Source::Spans, totals));
     }
     if services.values().any(|summary| summary.requests.is_none() && summary.messages.is_some()) {
-        for (name, totals) in Rows::AccessLog(String::new()).totals(request, &periods, OF_MESSAGE).await?.by_name() {
+        let access_log = Rows::AccessLog(there(request, Table::Messages, ""));
+        for (name, totals) in access_log.totals(request, &periods, OF_MESSAGE).await?.by_name() {
             services.entry(name).or_default().requests.get_or_insert(Requests::new(Source::AccessLog, totals));
         }
     }
@@ -117,13 +129,13 @@ pub(super) async fn summaries(request: &RequestContext) -> Result<(BTreeMap<Stri
 
 /// Returns the SQL for the totals of each metric by `owner`. A series that belongs to several services counts once for
 /// each.
-fn series_sql(periods: &[Range]) -> String {
+fn series_sql(periods: &[Range], wanted: &str) -> String {
     let tags = OWNER_TAGS.map(|tag| format!("coalesce(tags['{tag}'], '')")).join(", ");
     let parts = window::over(periods, |time| {
         format!(
             "select name, kind, services_of(name, tags) as owners, [{tags}] as tagged, tags['unit'] as unit, \
              {HAS_FAILED} as has_failed, sum(count) as count, sum(samples) as samples, sketch_merge(sketch) as sketch \
-             from metrics where {time} group by 1, 2, 3, 4, 5, 6"
+             from metrics where {time} and ({wanted}) group by 1, 2, 3, 4, 5, 6"
         )
     });
     format!(

@@ -24,14 +24,14 @@ pub(super) struct Span {
     pub(super) span_id: String,
 }
 
-pub(super) async fn newest(request: &RequestContext, filter: Option<&Filter>) -> Result<Vec<Span>, ViewError> {
+pub(super) async fn newest(request: &RequestContext, filter: &Filter) -> Result<Vec<Span>, ViewError> {
     let sql = format!(
         "select received_at, service, name, kind, duration_nanos, status, trace_id, span_id from spans \
          where received_at >= {} and timestamp >= {} and ({}) \
          order by received_at desc, start_unix_nanos desc limit {SPANS}",
         timestamp(request.now - BACK_MICROS),
         timestamp(request.now - BEGUN_MICROS),
-        filter.map_or_else(|| "true".to_owned(), Filter::to_sql)
+        filter.to_sql()
     );
     request.query(&sql).await?.parse()
 }

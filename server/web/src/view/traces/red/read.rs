@@ -5,6 +5,8 @@
 use crate::part::durations;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
+use crate::view::traces::{search, searched};
+use metlog_reports::chart::all_of;
 use serde::Deserialize;
 
 /// The most services or operations that are listed.
@@ -43,20 +45,20 @@ fn calls(request: &RequestContext) -> &'static str {
     if is_scaled(request) { "n" } else { "stored" }
 }
 
-fn condition(request: &RequestContext) -> String {
+fn condition(request: &RequestContext) -> Result<String, ViewError> {
     let mut conditions = vec![request.range.condition("timestamp")];
     if request.get("kinds") != Some("all") {
         conditions.push(SERVED.to_owned());
     }
-    if let Some(service) = request.get("service") {
-        conditions.push(format!("service = {}", metlog_model::sql::string(service)));
-    }
-    conditions.join(" and ")
+
+    let wanted = search::filter(&all_of(searched(request)), "filter")?;
+    conditions.extend((!wanted.is_all()).then(|| format!("({})", wanted.to_sql())));
+    Ok(conditions.join(" and "))
 }
 
 /// Returns the names of the services, busiest first.
 pub(super) async fn services(request: &RequestContext) -> Result<Vec<String>, ViewError> {
-    let condition = condition(request);
+    let condition = condition(request)?;
     let sql = format!("select service from spans where {condition} group by 1 order by count(*) desc limit {ROWS_MAX}");
     Ok(request.query(&sql).await?.texts())
 }
@@ -64,7 +66,7 @@ pub(super) async fn services(request: &RequestContext) -> Result<Vec<String>, Vi
 /// Queries the totals of each operation, busiest first.
 pub(super) async fn totals(request: &RequestContext) -> Result<Vec<Totals>, ViewError> {
     let calls = calls(request);
-    let totals = durations::of_spans(&[("name", "what")], &condition(request));
+    let totals = durations::of_spans(&[("name", "what")], &condition(request)?);
     let sql = format!(
         "select what, round({calls}) as calls, {ERROR_PERCENT} as error_percent, p50, p95, p99, sampled, stored \
          from ({totals}) order by calls desc limit {ROWS_MAX}"
@@ -80,7 +82,7 @@ pub(super) async fn trend(
     bucket: i64,
 ) -> Result<ResultSet, ViewError> {
     let value = value.replace(":calls", calls(request));
-    let condition = condition(request);
+    let condition = condition(request)?;
     let busiest = format!("select {column} from spans where {condition} group by 1 order by count(*) desc limit 8");
     let at = request.calendar().bucket_sql(bucket, "timestamp");
     let totals =
