@@ -244,8 +244,6 @@ def test_retention_applies_only_to_the_warehouse_that_it_is_meant_for(start_metl
         now = metlog.config.read_text().rpartition("messages = ")[2]
         assert reload(metlog, now, f"{retention} }}\n") == "reloaded: warehouse.retention.messages\n"
         until("rows expire", lambda left=left: payloads(metlog) == left, 90)
-    # Under a longer retention, the unread note of an expired object would look like that of a lost one.
-    until("the notes are read", lambda: not any(metlog.folder.glob("warehouse/_owners/.stored/*")), 90)
     reload(metlog, '"2d"', '"100d"')
     metlog.send(metlog.metlog, [message("oldest", timestamp=times["oldest"])])
     until("it is stored", lambda: metlog.ledger()["stored"] == 4, 60)

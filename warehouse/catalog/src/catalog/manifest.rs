@@ -226,7 +226,8 @@ pub struct HourState {
     /// survives the loss of the catalog.
     #[serde(default, skip_serializing_if = "is_default")]
     pub inventory: Option<u32>,
-    /// Only for the unknown partition: the objects whose absence is no loss, for example because they have expired.
+    /// The objects whose absence is no loss, for example because they have expired. An hour names them only if it
+    /// expired so soon after an object's arrival that the listener's note of the object may still be unread.
     #[serde(default, skip_serializing_if = "is_default")]
     pub released: Cover,
 }

@@ -110,6 +110,29 @@ async fn noted_objects_that_are_replaced_or_expire_are_not_missed() {
 }
 
 #[tokio::test]
+async fn note_of_an_expired_object_may_be_read_under_a_longer_retention() {
+    let warehouse = Warehouse::remote();
+    warehouse.store(60, "app", &["first import"]).await;
+    let expired = warehouse.keys("messages").await.remove(0);
+    warehouse.compact(Mode::Complete, &keeping(24)).await;
+
+    warehouse.note(&expired).await;
+    warehouse.store(60, "app", &["second import"]).await;
+    warehouse.compact(Mode::Complete, &keeping(100)).await;
+    warehouse.is_whole().await;
+    assert_eq!(warehouse.payloads().await, ["second import"]);
+
+    // A real loss in that hour is still found.
+    let before = warehouse.keys("messages").await;
+    warehouse.store(60, "app", &["lost"]).await;
+    let lost = warehouse.keys("messages").await.into_iter().find(|key| !before.contains(key)).unwrap();
+    warehouse.note(&lost).await;
+    warehouse.delete(&lost).await;
+    warehouse.compact(Mode::Complete, &keeping(100)).await;
+    assert_eq!(warehouse.reported().await, [lost]);
+}
+
+#[tokio::test]
 async fn object_that_is_lost_together_with_the_catalog_is_missed() {
     for kind in ["replacement", "lone original", "unpartitioned"] {
         let warehouse = Warehouse::remote();

@@ -11,6 +11,7 @@ use super::DayJob;
 use crate::catalog::{HourState, Manifest, Versions};
 use crate::compact::action::{Action, HourOutcome};
 use crate::compact::expire::Due;
+use crate::compact::integrity::notes::release_if_recent;
 use crate::compact::moves::has_unfinished_piece;
 use crate::compact::plan::Listing;
 use crate::compact::plan::rules::leftovers;
@@ -217,7 +218,10 @@ impl DayJob<'_> {
         let mut inputs = match due {
             Due::Nothing => return Ok(None),
             Due::WholeHour if objects.iter().all(|object| is_newcomer(&object.path)) => return Ok(None),
-            Due::WholeHour => return Ok(Some(Action::Expire(objects.clone()))),
+            Due::WholeHour => {
+                release_if_recent(manifest.hour_mut(hour), objects, self.compactor.context.store_time());
+                return Ok(Some(Action::Expire(objects.clone())));
+            }
             Due::Rows(inputs) => inputs,
         };
         inputs.retain(|input| !ObjectPath::parse(&input.key).is_some_and(|path| is_newcomer(&path)));

@@ -13,16 +13,16 @@
 //! a note names web-9, which is unknown and is gone     web-9 is recorded as lost, unless it may have expired
 //! ```
 use super::indexed::IndexKeeper;
-use crate::catalog::{self, Cover, Manifest, Versions};
+use crate::catalog::{self, Cover, HourState, Manifest, Versions};
 use crate::compact::context::Context;
 use crate::compact::report::Report;
 use crate::error::{Error, Result};
 use crate::layout::{self, Day};
-use crate::storage::{CONCURRENT_REQUESTS, Storage};
+use crate::storage::{CONCURRENT_REQUESTS, Listed, Storage};
 use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
-use metlog_model::time::Hour;
+use metlog_model::time::{HOUR, Hour};
 use metlog_store::{MISSING_KEY, stored};
 use object_store::ObjectMeta;
 use object_store::path::Path;
@@ -69,6 +69,16 @@ pub(in crate::compact) fn may_have_expired(context: &Context, manifest: &Manifes
     state.is_expired
         || context.cutoffs(table, 0).expires_all(hour)
         || (manifest.expired.objects > 0 && !state.expects_objects() && hour < Hour::of(context.store_time()))
+}
+
+/// Remembers the objects of an hour that is about to be deleted, if their notes may still come.
+///
+/// By the time that such a note is read, the retention may be longer, and the hour may have new objects. Nothing else
+/// would then tell the deleted object from a lost one. Older objects are not remembered, which keeps manifests small.
+pub(in crate::compact) fn release_if_recent(state: &mut HourState, objects: &[Listed], now: i64) {
+    if objects.iter().any(|object| now - object.meta.last_modified.timestamp_micros() < HOUR) {
+        state.released = state.released.union(&state.known());
+    }
 }
 
 /// Records in the manifests the objects that listeners have noted.
@@ -133,6 +143,7 @@ impl IndexKeeper<'_> {
         let known: BTreeMap<Hour, Cover> = hours.into_iter().map(|hour| (hour, manifest.hour(hour).known())).collect();
         let is_new = |(hour, path): &(Hour, &ObjectPath)| {
             !known[hour].contains(path)
+                && !manifest.hour(*hour).released.contains(path)
                 && !may_have_expired(self.context, &manifest, table, *hour)
                 && !self.freed.contains(&storage.path(&path.key()))
         };
