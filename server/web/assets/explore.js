@@ -1,6 +1,8 @@
 // Explore: the editor, running and cancelling, history, and what is inserted by a click.
 import { onServer } from "./address.js";
+import { USER } from "./drafts.js";
 import { create } from "./elements.js";
+import { typedInto } from "./forms.js";
 import { ended, enliven } from "./page.js";
 import { completer } from "./promql.js";
 import { readable } from "./time.js";
@@ -12,7 +14,9 @@ const SHOW_INTERVAL_MS = 120;
 const form = document.querySelector("form.query");
 const textarea = form.querySelector("textarea");
 const is_promql = textarea.name === "promql";
-const HISTORY_KEY = is_promql ? "metlog.history.promql" : "metlog.history";
+const typed = typedInto(form);
+/** Each user of a browser has a history of their own. */
+const HISTORY_KEY = `metlog.history${is_promql ? ".promql" : ""}${USER && ` of ${USER}`}`;
 const run_button = form.querySelector("button.primary");
 const cancel_button = form.querySelector("[data-cancel]");
 const elapsed = form.querySelector(".elapsed");
@@ -65,6 +69,7 @@ async function run(chosen, keepAddress = false) {
   const address = new URL(location.href);
   address.searchParams.set(textarea.name, chosen.text);
   if (!keepAddress && address.href !== location.href) history.pushState(null, "", address);
+  if (!keepAddress) typed.apply({ [textarea.name]: [chosen.text] });
   keepInPicker(chosen.text);
   const began = performance.now();
   const tick = setInterval(() => { elapsed.textContent = `${((performance.now() - began) / 1000).toFixed(1)} s`; }, 100);
@@ -77,6 +82,7 @@ async function run(chosen, keepAddress = false) {
   try {
     const response = await fetch(onServer(`/explore/result${address.search}`), { signal: mine.signal });
     if (ended(response)) return;
+    if ([502, 503, 504].includes(response.status)) throw new Error(`status ${response.status}`);
     const pieces = response.body.pipeThrough(new TextDecoderStream()).getReader();
     for (;;) {
       const { done, value } = await pieces.read();
@@ -88,6 +94,9 @@ async function run(chosen, keepAddress = false) {
     }
     show(html);
   } catch (error) {
+    if (running !== mine) return;
+    // The rows and downloads of the previous query are no result of this one.
+    show(html);
     const text = mine.signal.aborted ? "Cancelled. The query was stopped on the server." : `The server could not be reached: ${error.message}`;
     result.append(create("p", { className: mine.signal.aborted ? "banner warn" : "fault", role: "alert" }, text));
   } finally {
@@ -159,9 +168,15 @@ document.addEventListener("keydown", (event) => {
 window.addEventListener("popstate", () => {
   const sql = new URL(location.href).searchParams.get(textarea.name);
   if (sql === null) return location.reload();
-  editor.set(sql);
+  typed.keep();
+  textarea.value = sql;
+  typed.open();
+  editor.set(textarea.value);
   run({ text: sql, line: 0, column: 0 }, true);
 });
+// The other language's tab leads back to this one without a query.
+const languages = document.querySelector("nav[aria-label=Language]");
+languages.addEventListener("click", () => typed.handOver(languages.querySelector("[aria-current]").href, { [textarea.name]: [textarea.value] }));
 document.querySelector(".explore").addEventListener("click", (event) => {
   const button = event.target.closest("[data-insert]");
   if (button) editor.insert(button.dataset.insert);
@@ -182,4 +197,4 @@ const [{ edit }, schema] = await Promise.all([
     : fetch(onServer("/explore/schema")).then((response) => (response.ok ? response.json() : { tables: [], functions: [] })),
 ]);
 editor = edit(textarea, schema, () => run(editor.chosen()));
-if (result.querySelector(".sum, .fault")) settle({ text: textarea.value, line: 0, column: 0 });
+if (result.querySelector(".sum, .fault")) settle({ text: textarea.defaultValue, line: 0, column: 0 });

@@ -3,6 +3,7 @@ import { narrow, onServer, pathOf } from "./address.js";
 import { calendar } from "./calendar.js";
 import { chart, markDeploys } from "./chart.js";
 import { create } from "./elements.js";
+import { keepForms } from "./forms.js";
 import "./menus.js";
 import { openRowsOnClick } from "./messages.js";
 import { redrawOnChange } from "./redraw.js";
@@ -51,6 +52,7 @@ function selectAll(box) {
  * @param {ParentNode} root */
 export function enliven(root) {
   localise(root);
+  keepForms(root);
   for (const box of root.querySelectorAll("input[data-all]")) selectAll(box);
   for (const figure of root.querySelectorAll("figure[data-chart]")) chart(figure, choose);
   if (root.querySelector("figure[data-chart]")) findDeploys();

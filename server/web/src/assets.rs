@@ -56,6 +56,8 @@ assets! {
     "extract.js",
     "explore.js",
     "promql.js",
+    "forms.js",
+    "drafts.js",
     "draft.js",
     "import.js",
     "completion.js",

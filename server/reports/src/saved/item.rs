@@ -29,6 +29,8 @@ pub enum Kind {
     Silence,
     /// What an editor decided about an exception.
     Exception,
+    /// A form that was sent.
+    Submission,
 }
 
 impl Kind {
@@ -39,6 +41,7 @@ impl Kind {
             Kind::Dashboard => "dashboards",
             Kind::Silence => "silences",
             Kind::Exception => "exceptions",
+            Kind::Submission => "submissions",
         }
     }
 }

@@ -14,12 +14,14 @@
 mod erasure;
 mod item;
 mod owner;
+mod submission;
 #[cfg(test)]
 mod tests;
 mod versions;
 
 pub use item::{Item, Kind, Origin};
 pub use owner::Choice;
+pub use submission::{Submission, Turn};
 pub use versions::damage_of;
 
 use crate::range::Micros;
@@ -209,10 +211,17 @@ impl Library {
     }
 
     /// Returns the number and time of each version of an item that is still kept, with the oldest first.
-    #[boxed]
-    pub async fn history(&self, kind: Kind, name: &str) -> Result<Vec<(u64, Micros)>, Error> {
+    async fn history(&self, kind: Kind, name: &str) -> Result<Vec<(u64, Micros)>, Error> {
         let Some(versions) = &self.versions else { return Ok(Vec::new()) };
         versions.history(kind, name).await
+    }
+
+    /// Returns the visible versions of an item that are still kept, with the oldest first.
+    #[boxed]
+    pub async fn kept_versions(&self, kind: Kind, name: &str) -> Result<Vec<Item>, Error> {
+        let Some(versions) = &self.versions else { return Ok(Vec::new()) };
+        let items = versions.of_name(kind, name).await?.into_iter().map(|item| self.with_present_loggers(item));
+        Ok(items.filter(|item| self.is_visible(item)).collect())
     }
 
     /// Returns one version of an item, or `None` if that version is no longer kept or is not visible. It may have had
@@ -313,11 +322,11 @@ impl Library {
         }
     }
 
-    fn writable(&self, by: &Permissions) -> Result<&Versions, Error> {
+    fn writable(&self, by: &Permissions) -> Result<&Arc<Versions>, Error> {
         if !by.can_edit() {
             return Err(Error::NotAnEditor);
         }
-        self.versions.as_deref().ok_or_else(|| Error::Write("this server has none".to_owned()))
+        self.versions.as_ref().ok_or_else(|| Error::Write("this server has none".to_owned()))
     }
 }
 

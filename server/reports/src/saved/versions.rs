@@ -32,7 +32,7 @@ const DELETED: &str = "# deleted\n";
 /// been pruned by then, the write succeeds, but a higher version hides it. An edit can thus be lost unnoticed, but only
 /// if this many versions were written between its read and its write.
 pub(super) const VERSIONS_KEPT: usize = 10;
-/// How long the versions of a deleted item stay.
+/// How long the versions of a deleted item stay, and those of a submission.
 const DELETED_KEPT: TimeDelta = TimeDelta::days(1);
 /// The largest file that is read. The limit exceeds that of the text to leave room for the header line.
 const FILE_BYTES_MAX: u64 = 4 * TEXT_BYTES_MAX as u64;
@@ -149,6 +149,14 @@ impl Versions {
         Ok(kept.map(|(version, object)| (version, object.last_modified.timestamp_micros())).collect())
     }
 
+    /// Returns each kept version of a name, with the oldest first. Deletions are left out.
+    pub(super) async fn of_name(&self, kind: Kind, name: &str) -> Result<Vec<Item>, Error> {
+        let versions = self.list(kind).await?.remove(name).unwrap_or_default();
+        let items = stream::iter(versions).map(|(version, object)| self.read(kind, name.to_owned(), version, object));
+        let items = items.buffered(CONCURRENT_READS).filter_map(std::future::ready).collect();
+        read_in_time(async { Ok(items.await) }).await
+    }
+
     /// Returns one version, or `None` if that version is a deletion or is no longer kept.
     pub(super) async fn get(&self, kind: Kind, name: &str, version: u64) -> Result<Option<Item>, Error> {
         let object = self.list(kind).await?.remove(name).and_then(|mut versions| versions.remove(&version));
@@ -211,11 +219,12 @@ impl Versions {
     /// Deletes old versions, oldest first. If a deleted item's last version went first, a failure halfway would bring
     /// the item back.
     async fn prune(&self, kind: Kind) -> Result<(), Error> {
-        let is_long_deleted = |latest: &ObjectMeta| {
-            latest.size == DELETED.len() as u64 && Utc::now() - latest.last_modified > DELETED_KEPT
+        let is_long_over = |latest: &ObjectMeta| {
+            (kind == Kind::Submission || latest.size == DELETED.len() as u64)
+                && Utc::now() - latest.last_modified > DELETED_KEPT
         };
         for versions in self.list(kind).await?.into_values() {
-            let kept = if versions.values().next_back().is_some_and(is_long_deleted) { 0 } else { VERSIONS_KEPT };
+            let kept = if versions.values().next_back().is_some_and(is_long_over) { 0 } else { VERSIONS_KEPT };
             for object in versions.values().take(versions.len().saturating_sub(kept)) {
                 in_time(self.store.delete(&object.location)).await.map_err(|error| Error::Write(error.to_string()))?;
             }

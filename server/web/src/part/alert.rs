@@ -229,6 +229,7 @@ pub(crate) fn silences(
                 td.wide { (visible(&silence.reason)) }
                 @if request.rights.can_edit() { td.t.action { @if may_change(request, &silence.rule) {
                     form method="post" action=(request.link(END_SILENCE, &[])) {
+                        (super::submission::field())
                         button.button.save type="submit" name="name" value=(item.name) { "End now" }
                     }
                 } } }

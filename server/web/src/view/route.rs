@@ -1,8 +1,10 @@
 //! Describes routes as data. The router is built from a list of routes, and the tests of restricted users read the same
 //! list, so that they cannot miss a route.
+use crate::part::submission;
 use crate::site::Site;
 use axum::Router;
 use axum::handler::Handler;
+use axum::middleware::from_fn;
 use axum::routing::{MethodRouter, get, post};
 
 /// The handler of one method at one path.
@@ -18,7 +20,7 @@ impl Route {
     }
 
     pub(crate) fn post<H: Handler<T, Site>, T: 'static>(path: &'static str, handler: H) -> Route {
-        Route { method: "POST", path, handler: post(handler) }
+        Route { method: "POST", path, handler: post(handler).route_layer(from_fn(submission::once)) }
     }
 
     pub(crate) fn add_to(self, router: Router<Site>) -> Router<Site> {

@@ -2,6 +2,7 @@
 use super::{notice, to_the_second};
 use crate::part::block;
 use crate::part::scroll::ScrollTable;
+use crate::part::submission;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::reports::draft::Fields;
@@ -36,6 +37,7 @@ pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Html {
                     None => { span.null { "none" } }
                 } }
                 @if request.rights.can_edit() { td.t.action { form method="post" action=(request.link(TEST, &[])) {
+                    (submission::field())
                     button.button.save type="submit" name="receiver" value=(receiver.name) { "Send a test" }
                 } } }
             } } }))

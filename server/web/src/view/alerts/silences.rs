@@ -1,9 +1,11 @@
 //! The form for a new silence or a dismissal, and the handler that ends a silence early.
 use super::notice;
 use crate::part::alert::{DISMISS, LABEL, labels, may_change, report_link};
+use crate::part::submission::{self, Acted};
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::reports::draft::{Fields, status};
+use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::html;
@@ -48,9 +50,13 @@ fn status_of(error: &SilenceError) -> StatusCode {
 
 /// Redirects to the Alerts page, unless there is a warning or an error to show.
 fn finish(request: &RequestContext, outcome: Result<Option<String>, SilenceError>) -> Response {
+    let alerts = request.link("/alerts", &[]);
     match outcome {
-        Ok(None) => Redirect::to(&request.link("/alerts", &[])).into_response(),
-        Ok(Some(warning)) => notice(request, "Saved, with a warning", StatusCode::OK, &warning),
+        Ok(None) => Redirect::to(&alerts).into_response(),
+        Ok(Some(warning)) => {
+            let page = notice(request, "Saved, with a warning", StatusCode::OK, &warning);
+            (Extension(Acted::Once(alerts)), page).into_response()
+        }
         Err(error) => notice(request, "Nothing was changed", status_of(&error), &error.to_string()),
     }
 }
@@ -112,7 +118,8 @@ fn form(request: &RequestContext, fields: &Fields, error: Option<&SilenceError>)
     let dismisses = is_dismissal(request);
     let mut page = request.page(if dismisses { "Dismiss a silent group" } else { "New silence" });
     page.status(error.map_or(StatusCode::OK, status_of));
-    page.now(html! { form.card.draft method="post" {
+    page.now(html! { form.card.draft method="post" data-posted[error.is_some()] {
+        (submission::field())
         @if let Some(error) = error {
             div.fault role="alert" { p { strong { "Nothing was " @if dismisses { "dismissed. " } @else { "silenced. " } } (visible(&error.to_string())) } }
         }

@@ -1,8 +1,10 @@
 //! Edits the panels on a dashboard's own page. Nothing is stored before Save, so Cancel undoes everything.
 //!
 //! The unsaved panels are JSON in the field `layout`, which is posted from page to page. `dashboard.js` moves, resizes
-//! and removes them, and `draft.js` posts them with every link that stays in the editor.
+//! and removes them, and `draft.js` posts them with every link that stays in the editor. A page that was
+//! drawn from posted panels says so with `data-carried`; on any other, `draft.js` brings back the unsaved ones.
 use super::edit::{fields_of, panels_in};
+use crate::part::submission;
 use crate::request::RequestContext;
 use crate::text::visible_plain;
 use crate::view::reports::alert::is_rule;
@@ -69,6 +71,7 @@ async fn panel_form(
     let before = at.map(|at| dashboard.panels[at].clone()).unwrap_or_default();
     let report = shared.iter().find(|report| report.name == before.report);
     let changeable = report.and_then(|it| it.saved.as_ref()).filter(|item| item.can_be_changed_by(&request.rights));
+    let is_carried = posted.find("layout").is_some();
     let mut fields = as_meant(&request, posted);
     if fields.get("action").is_empty() {
         let of_text = before.shown(shared).and_then(|report| form::fields_of(&report.text).ok());
@@ -111,7 +114,7 @@ async fn panel_form(
         draft.fields = fields;
     }
     let inputs = html! {
-        input type="hidden" name="layout" value=(fields_of(dashboard).get("layout"));
+        input type="hidden" name="layout" value=(fields_of(dashboard).get("layout")) data-carried[is_carried];
         input type="hidden" name=(PANEL) value=[at];
         @if let Some(report) = report { fieldset { legend { "This panel shows a shared report. Change it" }
             label.check {
@@ -130,10 +133,17 @@ async fn panel_form(
 }
 
 /// Renders the toolbar above the panels.
-pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, shared: &[Report], is_unsaved: bool) -> Html {
+pub(super) fn bar(
+    request: &RequestContext,
+    dashboard: &Dashboard,
+    shared: &[Report],
+    is_unsaved: bool,
+    is_carried: bool,
+) -> Html {
     let settings = request.link(&format!("{}/edit", request.path), &[]);
     html! {
-        form.card.arrange method="post" action=(settings) data-unsaved[is_unsaved] {
+        form.card.arrange method="post" action=(settings) data-unsaved[is_unsaved] data-carried[is_carried] {
+            (submission::field())
             input type="hidden" name="version" value=[request.get(VERSION)];
             @for (name, value) in &fields_of(dashboard).0 { input type="hidden" name=(name) value=(value); }
             div.actions {

@@ -35,12 +35,22 @@ pub(super) async fn show(
         },
         Ok(None) => {
             let last = library.deleted(Kind::Dashboard, &name).await.ok().flatten();
+            // An editor that is open goes on, so that its panels can be saved as a new dashboard.
+            if let Some(last) = last.as_ref().filter(|last| is_being_edited(&request, last))
+                && let Ok(dashboard) = Dashboard::from_item(last)
+            {
+                return page(request, &library, last, dashboard, Fields::posted(&body)).await;
+            }
             let reason = last.map(|last| deleted(&request, Kind::Dashboard, &last));
             not_found(&request, Kind::Dashboard, reason.unwrap_or_default())
         }
         Err(error) => refusal(&request, &error),
     };
     instead.into_response()
+}
+
+fn is_being_edited(request: &RequestContext, item: &Item) -> bool {
+    item.can_be_changed_by(&request.rights) && request.get(arrange::VERSION).is_some()
 }
 
 async fn page(
@@ -52,7 +62,8 @@ async fn page(
 ) -> Response {
     let mut dashboard = saved.clone();
     request.open_saved(dashboard.from.as_deref(), dashboard.to.as_deref());
-    let is_editing = item.can_be_changed_by(&request.rights) && request.get(arrange::VERSION).is_some();
+    let is_editing = is_being_edited(&request, item);
+    let is_carried = posted.find("layout").is_some();
     let catalog = if is_editing {
         ReportCatalog::all(request.site.reports.as_deref(), library).await
     } else {
@@ -86,7 +97,7 @@ async fn page(
         }
     }
     page.now(html! {
-        @if is_editing { (arrange::bar(&request, &dashboard, &catalog.reports, dashboard != saved)) }
+        @if is_editing { (arrange::bar(&request, &dashboard, &catalog.reports, dashboard != saved, is_carried)) }
         @else { div.dashboard-bar {
             p.lead { (visible(&dashboard.answers)) }
             @if has_charts { (filter::form(&request)) }

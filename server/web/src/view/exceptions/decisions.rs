@@ -1,4 +1,5 @@
 //! The buttons that resolve, ignore and reopen exceptions, singly or in bulk, and the handler for these buttons.
+use crate::part::submission;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view::reports::draft::{Fields, status};
@@ -23,7 +24,7 @@ fn verbs(status: Status) -> &'static [&'static str] {
 pub(super) fn buttons(request: &RequestContext, exception: &Exception, status: Status) -> Html {
     let action = request.here_with(&[(DECIDED[0], &exception.service), (DECIDED[1], &exception.id)]);
     html! { @if exceptions::may_decide(&request.rights, &exception.service) {
-        form method="post" action=(action) { @for verb in verbs(status) {
+        form method="post" action=(action) { (submission::field()) @for verb in verbs(status) {
             @let label = format!("{verb} {}", visible_plain(&exception.name));
             button.button.save type="submit" name="action" value=(verb.to_lowercase()) aria-label=(label) { (verb) } " "
         } }
@@ -42,6 +43,7 @@ pub(super) fn checkbox(request: &RequestContext, exception: &Exception) -> Html 
 /// Renders the buttons that act on all selected exceptions, in a list of exceptions with this status.
 pub(super) fn bulk_form(request: &RequestContext, status: Status) -> Html {
     html! { form.actions.top id=(SEVERAL) method="post" action=(request.here_with(&[])) {
+        (submission::field())
         label.check hidden { input type="checkbox" data-all=(CHOSEN); "Select all" }
         @for verb in verbs(status) {
             button type="submit" name="action" value=(verb.to_lowercase()) { (verb) " selected" }

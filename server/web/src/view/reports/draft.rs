@@ -2,17 +2,17 @@
 //! is shown again with everything that the user typed.
 //!
 //! Saved items have numbered versions. A form remembers the version that it was opened with, so saving fails if someone
-//! else has saved in the meantime. The user then sees the other version, and may replace it.
-use super::owner;
+//! else has saved in the meantime. The user then sees what the other changed, and may go on regardless.
+use super::{changes, owner};
 use crate::cell::to_the_second;
-use crate::part::block;
+use crate::part::{block, submission};
 use crate::request::{RequestContext, pairs, segment};
-use crate::text::{visible, visible_lines, visible_plain};
+use crate::text::{visible, visible_plain};
 use crate::view::page::Page;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Html, html};
-use metlog_reports::range::{Micros, Range};
+use metlog_reports::range::Range;
 use metlog_reports::saved::{Error, Item, Kind, Library, Origin};
 
 /// The most characters in a title.
@@ -23,6 +23,9 @@ pub(in crate::view) const RESTORE: &str = "restore";
 pub(in crate::view) const KEEP_RANGE: &str = "keep_range";
 /// The URL parameter that fills the form from an earlier version.
 const EARLIER: &str = "earlier";
+const DELETE: &str = "delete";
+/// The field with the action that a conflict has held up.
+const HELD_UP: &str = "held-up";
 
 /// A form's fields, in order.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -111,8 +114,8 @@ pub(in crate::view) struct Draft {
     pub(super) name: Option<String>,
     pub(in crate::view) fields: Fields,
     failure: Option<Failure>,
-    /// The version number and time of each earlier version.
-    history: Vec<(u64, Micros)>,
+    /// The kept versions of the saved item, with the oldest first.
+    history: Vec<Item>,
     /// The menus for the owner and for sharing.
     owners: Html,
     /// A warning to show beside the delete button.
@@ -123,12 +126,12 @@ pub(in crate::view) struct Draft {
 
 impl Draft {
     pub(in crate::view) fn new(kind: Kind, name: Option<String>, mut fields: Fields) -> Draft {
-        // After a conflict, the button "Replace their version" posts the other person's version number as `replace`.
-        // Saving on top of that version overwrites it.
+        // After a conflict, the main button posts the other person's version number as `replace`. What was asked is
+        // then done to that version.
         let replaced = fields.get("replace").to_owned();
         if !replaced.is_empty() {
             fields.set("version", replaced);
-            fields.set("action", "save");
+            fields.set("action", if fields.get(HELD_UP) == DELETE { DELETE } else { "save" });
         }
         let none = Html::default;
         let history = Vec::new();
@@ -181,9 +184,8 @@ impl Draft {
         let Ok(before) = self.saved_origin(library).await else { return };
         self.owners = owner::menus(request, library, before.as_ref(), &self.fields);
 
-        let Some((name, current)) = self.base().filter(|_| before.is_some()) else { return };
-        let all = library.history(self.kind, name).await.unwrap_or_default();
-        self.history = all.into_iter().rev().filter(|(version, _)| *version < current).collect();
+        let Some((name, _)) = self.base().filter(|_| before.is_some()) else { return };
+        self.history = library.kept_versions(self.kind, name).await.unwrap_or_default();
     }
 
     /// Returns the origin of the saved item that the draft replaces.
@@ -277,28 +279,35 @@ impl Draft {
         let is_posted = !self.action().is_empty();
         let back = self.base().map_or_else(|| format!("/{}", self.kind.plural()), |(name, _)| path(self.kind, name));
         let back = if request.path.starts_with("/alerts/") { "/alerts".to_owned() } else { back };
+        let editor = self.editor.as_ref().map(|(address, _)| address.as_str());
+        let earlier = self.history.iter().filter(|item| self.base().is_some_and(|(_, base)| item.version < base));
+        let earlier = Vec::from_iter(earlier.rev());
         html! {
-            @let editor = self.editor.as_ref().map(|(address, _)| address.as_str());
-            form.card.draft method="post" action=[editor] data-unsaved[is_posted || editor.is_some()] {
+            form.card.draft method="post" action=[editor.map(|_| request.here_with(&[]))] data-posted[is_posted] data-unsaved[is_posted || editor.is_some()] {
                 // Pressing Enter in a field triggers the form's first button, so a hidden Save comes first.
                 button type="submit" name="action" value="save" hidden {}
                 input type="hidden" name="version" value=(self.fields.get("version"));
-                @if let Some(failure) = &self.failure { div.fault role="alert" tabindex="-1" autofocus { (failure.show(is_posted)) } }
+                @if editor.is_none() { (submission::field()) }
+                @if let Some(failure) = &self.failure { div.fault role="alert" tabindex="-1" autofocus { (self.explain(failure)) } }
                 @if let Some(version) = request.get(EARLIER).filter(|_| !is_posted) {
                     p.banner.warn { "This is version " (visible(version)) ". Save it to make it the current one." }
                 }
                 (self.fields.title(!is_posted && self.failure.is_none()))
                 (body)
                 @match &self.editor { Some((_, inputs)) => (inputs), None => (self.owners) }
-                @if !self.history.is_empty() {
-                    details.history { summary { "Earlier versions" } ul { @for (version, at) in &self.history { li {
-                        a href=(request.link(&request.path, &[(EARLIER, &version.to_string())])) { "Version " (version) }
-                        ", " (to_the_second(*at))
+                @if !earlier.is_empty() {
+                    details.history { summary { "Earlier versions" } ul { @for item in &earlier { li {
+                        a href=(request.link(&request.path, &[(EARLIER, &item.version.to_string())])) { "Version " (item.version) }
+                        ", " @if let Some(author) = &item.origin.author { "by " (visible_plain(author)) ", " }
+                        (to_the_second(item.saved_at))
                     } } } }
                 }
                 div.actions {
                     @if let Some(Failure::Library(Error::Changed(current))) = &self.failure {
-                        button.primary type="submit" name="replace" value=(current.version) { "Replace their version" }
+                        input type="hidden" name=(HELD_UP) value=(self.action());
+                        @if self.action() == DELETE {
+                            button.danger type="submit" name="replace" value=(current.version) formnovalidate { "Delete anyway" }
+                        } @else { button.primary type="submit" name="replace" value=(current.version) { "Replace their version" } }
                     } @else { button.primary type="submit" name="action" value="save" { @if editor.is_some() { "Apply" } @else { "Save" } } }
                     (buttons)
                     a.button.cancel href=(editor.unwrap_or(&request.link(&back, &[]))) { "Cancel" }
@@ -306,7 +315,7 @@ impl Draft {
                         details.delete {
                             summary.button { "Delete…" }
                             (self.before_deleting)
-                            button.danger type="submit" name="action" value="delete" formnovalidate { "Delete for everyone" }
+                            button.danger type="submit" name="action" value=(DELETE) formnovalidate { "Delete for everyone" }
                         }
                     }
                 }
@@ -324,23 +333,29 @@ impl Draft {
         }
         page.into_response()
     }
-}
 
-impl Failure {
-    fn show(&self, is_posted: bool) -> Html {
+    fn explain(&self, failure: &Failure) -> Html {
         html! {
-            p { strong { @if is_posted { "Nothing was changed. " } @else { "The saved version is invalid. " } }
-                @if let Failure::Library(error) = self { (visible(&error.to_string())) }
+            p { strong { @if self.action().is_empty() { "The saved version is invalid. " } @else { "Nothing was changed. " } }
+                @if let Failure::Library(error) = failure { (visible(&error.to_string())) }
             }
-            @match self {
+            @match failure {
                 Failure::Invalid(problems) => { ul { @for problem in problems { li { (visible(problem)) } } } }
-                Failure::Library(Error::Changed(current)) => {
-                    p { "Your text is in the form below. Their version: " (saved_by(current)) }
-                    pre tabindex="0" { (visible_lines(current.text.as_deref().unwrap_or_default())) }
-                }
+                Failure::Library(Error::Changed(current)) => (self.their_changes(current)),
                 Failure::Library(Error::OtherLoggers) => { p { "Save again to make a copy." } }
                 Failure::Library(_) => {}
             }
+        }
+    }
+
+    /// Renders what others have changed since the form was opened.
+    fn their_changes(&self, current: &Item) -> Html {
+        let opened = self.history.iter().find(|item| self.base().is_some_and(|(_, base)| item.version == base));
+        let [before, after] = [opened, Some(current)].map(|item| item.and_then(|it| it.text.as_deref().ok()));
+        html! {
+            p { "Your text is in the form below. Their version: " (saved_by(current)) }
+            @if opened.is_none() { p { "The version that you opened is no longer kept, so this is all of theirs." } }
+            (changes::show(before.unwrap_or_default(), after.unwrap_or_default()))
         }
     }
 }
@@ -367,10 +382,15 @@ pub(in crate::view) fn refusal(request: &RequestContext, error: &Error) -> Page 
     page
 }
 
-/// Returns the 404 page for a report or dashboard. `reasons` can explain that the item is invalid or deleted.
+/// Returns what the user takes an item for. A report with a rule is an alert, and has its page among the alerts.
+fn noun(request: &RequestContext, kind: Kind) -> &'static str {
+    if request.path.starts_with("/alerts/") { "alert" } else { kind.plural().trim_end_matches('s') }
+}
+
+/// Returns the 404 page for a report, alert or dashboard. `reasons` can explain that the item is invalid or deleted.
 pub(in crate::view) fn not_found(request: &RequestContext, kind: Kind, reasons: Html) -> Page {
-    let plural = kind.plural();
-    let noun = kind.plural().trim_end_matches('s');
+    let noun = noun(request, kind);
+    let plural = format!("{noun}s");
     let mut page = request.page(format!("No such {noun}"));
     page.status(StatusCode::NOT_FOUND);
     page.now(html! {
@@ -399,7 +419,8 @@ pub(in crate::view) fn copy_link(request: &RequestContext, kind: Kind, name: &st
 /// Renders a notice that an item was deleted, with a Restore button if the user may change the item.
 pub(in crate::view) fn deleted(request: &RequestContext, kind: Kind, last: &Item) -> Html {
     html! { form.banner.warn method="post" action=(request.link(&format!("{}/edit", path(kind, &last.name)), &[])) {
-        "The " (kind.plural().trim_end_matches('s')) " was deleted. "
+        (submission::field())
+        "The " (noun(request, kind)) " was deleted. "
         @if last.can_be_changed_by(&request.rights) { button type="submit" name="action" value=(RESTORE) { "Restore" } }
     } }
 }

@@ -7,7 +7,7 @@ use super::draft::{self, Draft, Fields, KEEP_RANGE, not_found, refusal};
 use super::form::Purpose;
 use super::import::{check_receivers, receivers};
 use super::threshold::{self, SUGGEST};
-use super::{alert, choices, dashboard, form, owner, pasted, schedule};
+use super::{alert, choices, dashboard, form, owner, pasted, schedule, trial};
 use crate::part::block;
 use crate::part::chart_kinds::controls;
 use crate::part::save::FOR_DASHBOARD;
@@ -101,6 +101,9 @@ pub(in crate::view) fn as_meant(request: &RequestContext, fields: Fields) -> Fie
     if is_promql && request.path == NEW_ALERT && (is_example || fields.text("alert.threshold").is_none()) {
         fields.set("alert.comparison", form::ANY);
         fields.set("alert.threshold", "");
+    }
+    if !is_promql {
+        trial::declare_numbers(&mut fields);
     }
     if is_promql || !is_example {
         fields.0.retain(|(name, _)| name != form::IS_EXAMPLE);
@@ -249,8 +252,8 @@ pub(in crate::view) fn range_of(request: &RequestContext, fields: &Fields) -> Re
     Range::read_in(request.calendar(), from.as_deref().unwrap_or(FROM), to.as_deref().unwrap_or("now"), request.now)
 }
 
-/// Validates the form, and returns the TOML to save. An alert rule is evaluated once first, because once it is saved,
-/// an error in its query would trigger a notification. A temporary failure does not prevent saving.
+/// Validates the form, and returns the TOML to save. The query is tried first. An alert rule is evaluated, because once
+/// it is saved, an error in its query would trigger a notification. A temporary failure does not prevent saving.
 pub(in crate::view) async fn text_to_save(
     request: &RequestContext,
     library: &Library,
@@ -261,7 +264,7 @@ pub(in crate::view) async fn text_to_save(
     draft.fields.set("title", title.unwrap_or_default());
     let values = Values::from_fields(request, &draft.fields).await;
     let (report, rule) = form::read(&values.in_numbers(&draft.fields)?)?;
-    range_of(request, &draft.fields).map_err(|error| vec![error.to_string()])?;
+    let range = range_of(request, &draft.fields).map_err(|error| vec![error.to_string()])?;
     if let Some(schedule) = report.schedule.as_ref().filter(|schedule| !schedule.receivers.is_empty()) {
         check_receivers(request, &schedule.receivers).map_err(|error| vec![format!("schedule.receiver: {error}")])?;
     }
@@ -269,7 +272,7 @@ pub(in crate::view) async fn text_to_save(
         return if request.path == NEW_ALERT {
             Err(vec!["alert.threshold: is required".to_owned()])
         } else {
-            Ok(report.text)
+            trial::check(request, &report, range).await.map(|()| report.text)
         };
     };
     check_receivers(request, &rule.receivers).map_err(|error| vec![format!("alert.receiver: {error}")])?;
@@ -279,7 +282,9 @@ pub(in crate::view) async fn text_to_save(
         return Err(vec![format!("alert: there are already {RULES_MAX} rules, which is the limit")]);
     }
     match evaluate(&as_rule(request, library, draft).await, &rule).await {
-        Err(error) if !error.is_temporary => Err(vec![format!("alert: cannot be evaluated: {}", error.message)]),
+        Err(error) if !error.is_temporary => {
+            Err(vec![format!("alert: cannot be evaluated: {}", trial::with_advice(error, &report).message)])
+        }
         _ => Ok(report.text),
     }
 }

@@ -1,10 +1,13 @@
 //! The page that imports a Prometheus rule file. Each alerting rule is saved as a *report*, a query with an alert.
 use super::draft::{Fields, path, refusal};
 use super::{alert, owner};
+use crate::part::submission::{self, Acted};
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
+use axum::Extension;
 use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use maud::{Html, html};
 use metlog_alerts::{DEFAULT_RECEIVER, RULES_MAX, RouteError, Rule};
 use metlog_reports::report::{FILE_BYTES_MAX, Problem, Report, RuleFile, TranslatedRule};
@@ -18,13 +21,15 @@ pub(in crate::view) async fn show(library: Library, request: RequestContext) -> 
     form(&request, &library, &Fields::default(), None)
 }
 
-pub(in crate::view) async fn submit(library: Library, request: RequestContext, body: String) -> Page {
+pub(in crate::view) async fn submit(library: Library, request: RequestContext, body: String) -> Response {
     if !request.rights.can_edit() {
-        return refusal(&request, &Error::NotAnEditor);
+        return refusal(&request, &Error::NotAnEditor).into_response();
     }
     let fields = Fields::posted(&body);
-    let imported = save_rules(&request, &library, &fields).await;
-    imported.unwrap_or_else(|why| form(&request, &library, &fields, Some(&why)))
+    match save_rules(&request, &library, &fields).await {
+        Ok(page) => (Extension(Acted::Repeatably), page).into_response(),
+        Err(why) => form(&request, &library, &fields, Some(&why)).into_response(),
+    }
 }
 
 /// Saves the rules, and returns the page with the outcome for each. An error says why nothing was saved.
@@ -152,7 +157,8 @@ fn form(request: &RequestContext, library: &Library, fields: &Fields, problem: O
     let receivers = receivers(request);
     let mut choices = Vec::from_iter(check_receivers(request, &[]).is_err().then_some(("", "choose a receiver")));
     choices.extend(receivers.iter().map(|name| (name.as_str(), name.as_str())));
-    page.now(html! { form.card.draft method="post" {
+    page.now(html! { form.card.draft method="post" data-posted[problem.is_some()] {
+        (submission::field())
         @if let Some(why) = problem { div.fault role="alert" { p { strong { "Nothing was saved: " } (visible(why)) } } }
         label { "Rule files of Prometheus" input #rule-files type="file" accept=".yml,.yaml,.rules" multiple; }
         div.code { (fields.area("Or paste their text", "rules", 16)) }

@@ -6,12 +6,14 @@
 //! | `by_name` | serves reports to scripts |
 //! | `draw`, `number` | show the result as a chart or as big numbers |
 //! | `edit`, `form`, `pasted` | the report form, which also takes a pasted Prometheus rule |
-//! | `draft`, `dashboard`, `owner` | the code that is shared with dashboards |
+//! | `trial` | tries a query before it is saved |
+//! | `draft`, `changes`, `dashboard`, `owner` | the code that is shared with dashboards |
 //! | `schedule` | shows a report's schedule, and has its fields |
 //! | `alert`, `compared`, `threshold` | show a report's rule and its value, and suggest a threshold |
 pub(super) mod alert;
 mod annotations;
 pub(crate) mod by_name;
+mod changes;
 pub(super) mod choices;
 mod compared;
 pub(super) mod dashboard;
@@ -26,6 +28,7 @@ pub(super) mod owner;
 mod pasted;
 mod schedule;
 pub(super) mod threshold;
+mod trial;
 
 use crate::cell::Cell;
 use crate::part::block;
@@ -139,6 +142,10 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
             return draft::refusal(&request, error);
         }
         let deleted = library.deleted(Kind::Report, &name).await.ok().flatten();
+        let last_text = deleted.as_ref().and_then(|item| item.text.as_ref().ok());
+        if last_text.is_some_and(|text| Rule::read(&name, text) != Ok(None)) {
+            request.path = format!("/alerts/rules/{}", segment(&name));
+        }
         let reasons = html! {
             (broken(&request, catalog.broken.iter().filter(|broken| broken.name() == name)))
             @if let Some(item) = &deleted { (draft::deleted(&request, Kind::Report, item)) }
@@ -277,7 +284,7 @@ fn add_result(
     let shown = report.clone();
     let asking = request.clone();
     page.card(title, block::extras(title), async move {
-        let found = run(&shown, &asking, &query).await?;
+        let found = run(&shown, &asking, &query).await.map_err(|error| trial::with_advice(error, &shown))?;
         if !found.is_marked {
             // Sending fails if the report has no alert, since nothing then waits for the signal.
             let _ = unmarked.send(());
