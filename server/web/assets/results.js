@@ -1,7 +1,8 @@
 // After Enter in a search box, the keyboard goes on at the first result instead of the top of the new page.
 import { all, around } from "./elements.js";
 
-const BOX = "main input[type=search]";
+/** A dashboard's filter and the boxes within menus give no list of results. */
+const BOX = "main input[type=search]:not([data-search], .find)";
 const RESULT = "main .card :is(tbody > tr, ul > li):has(a[href])";
 /** The key under which a tab remembers, from one page to the next, the path that it has searched. */
 const SEARCHED = "searched";
