@@ -121,14 +121,27 @@ def test_interruption_while_reading_leaves_nothing(binary, here, tmp_path):
         assert process.wait(60) == 128 + signal.SIGTERM
 
 
-def test_open_offers_only_logs_and_repeats_nothing(binary, here, tmp_path):
+def test_open_offers_only_logs_and_exceptions_and_repeats_nothing(binary, here, tmp_path):
     (tmp_path / "a.log").write_text("2025-03-04 05:06:07,123 INFO Paid\n2025-03-04 05:06:08,123 WARN Declined\n")
     with opened(binary, here, "a.log") as link:
         page = requests.get(link, timeout=120).text
-    assert re.findall(r">(\w+)</a>", page.split('aria-label="Views"')[1].split("</nav>")[0]) == ["Logs"]
+    assert re.findall(r">(\w+)</a>", page.split('aria-label="Views"')[1].split("</nav>")[0]) == ["Logs", "Exceptions"]
     assert re.findall(r'<td class="(?:payload|details)">(.*?)</td>', page) == ["Declined", "Paid"]
     assert re.findall(r'<span class="name" title="([^"]*)"', page) == ["severity"]
     assert "Alert on this" not in page and "Save as report" not in page
+
+
+def test_open_shows_its_files_at_any_address_and_a_path_without_its_query(binary, here, tmp_path):
+    targets = ["/search?q=a", "/search?q=b", "/search", "/cart"]
+    (tmp_path / "a.log").write_text("".join(ACCESS.format(n, 200).replace("/cart", it) for n, it in enumerate(targets)))
+    with opened(binary, here, "a.log") as link:
+        base, times = link.split("/messages")
+        for path, page in [("/", "/messages"), ("/messages", "/messages"), ("/exceptions", "/exceptions")]:
+            assert requests.get(base + path, timeout=120).url == base + page + times
+        assert "No messages" in requests.get(f"{base}/messages?from=-1h", timeout=120).text
+        page = requests.get(base, {"filter": "path=/search", "typed": "messages"}, timeout=120).text
+    found = re.findall(r'<td class="payload">GET (\S+)', page)
+    assert found == ["/search", "/search?q=b", "/search?q=a"]
 
 
 def test_open_serves_the_time_range_of_the_files_and_follows_them(binary, here, tmp_path):

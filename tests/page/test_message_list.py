@@ -205,6 +205,24 @@ def test_a_condition_in_sql_narrows_every_part_of_the_page(metlog):
     assert not {"Live", "Alert on this", "patterns", "top list"} & set(dict(links(page))), "they would drop it"
 
 
+def test_each_line_of_a_busy_second_opens_among_its_neighbours(metlog):
+    events = generate(2_500)
+    for it in events[5:-5]:
+        it.micros = events[5].micros
+    send(metlog, events)
+    newest = [it.name for it in reversed(events)]
+
+    for skip in [0, 95, 1_099, 1_500, 2_400, 2_490, 2_499]:
+        rows = card(metlog, address("/messages", skip=skip), "rows")
+        permalink = next(target for _, target in links(rows) if target.startswith("/messages/row"))
+        context = listed(card(metlog, f"{permalink}&context=all", "context"))
+        assert names(context) == newest[max(skip - 10, 0) : skip + 11], skip
+        assert names(row for row in context if row.startswith('<tr class="this')) == [newest[skip]]
+        # A link may name a line by its time and ID alone.
+        for path in [permalink, re.sub(r"&received=\d+", "", permalink)]:
+            assert names([card(metlog, path, "message")]) == [newest[skip]], path
+
+
 def test_live_rows_refuse_what_is_no_message(metlog):
     for body in ["{", '{"payload": "only"}', "[1]"]:
         response = requests.post(f"http://127.0.0.1:{metlog.http}/live", body, timeout=60)
