@@ -11,6 +11,11 @@ export default async function mesh(browser, server) {
   check(await page.locator("#prober-overhead tbody tr").count() === 12, "what each prober costs");
   await browser.judge(page, "mesh");
 
+  const size = page.viewportSize();
+  await page.setViewportSize({ width: 390, height: 800 });
+  check(await page.locator("#verdicts .scroll").evaluate((box) => box.scrollWidth <= box.clientWidth), "a phone shows the whole verdict");
+  await page.setViewportSize(size);
+
   await page.locator("table.mesh tbody td a").nth(1).click();
   await page.waitForURL(/within=rack/);
   check(await page.locator("table.mesh tbody tr").count() === 6, "a cell leads to the nodes of its two racks");
