@@ -1,11 +1,14 @@
 """Browsers log in only by the form, and programs still can by Basic authentication."""
 
+import contextlib
 import subprocess
 import urllib.request
 
 import pytest
 import requests
+from metlog_process import Metlog, until
 from reloading import token
+from web_pages import PostedForm, text
 
 PASSWORD = "made up"
 AGENT = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0"}
@@ -17,12 +20,17 @@ AL = ("al", PASSWORD)
 
 
 @pytest.fixture
-def site(start_metlog, binary):
+def access(binary):
     line = subprocess.check_output([binary, "password"], input=f"{PASSWORD}\n", text=True)
     access = token("access", "root", 'role = "admin"')
     for name, team in [("al", "shop"), ("bob", "mail")]:
         access += f'[[access.groups]]\nname = "{team}"\nrole = "editor"\nloggers = ["{team}"]\n'
         access += f'[[access.users]]\nname = "{name}"\ngroups = ["{team}"]\n{line}'
+    return access
+
+
+@pytest.fixture
+def site(start_metlog, access):
     return f"http://127.0.0.1:{start_metlog(extra=access, token='root').http}"
 
 
@@ -73,3 +81,51 @@ def test_programs_use_basic_authentication(site):
     for headers in [{}, {"User-Agent": "Mozilla/5.0 (Windows NT 10.0) PowerShell/7.5.0"}]:
         with opener.open(urllib.request.Request(f"{site}/api/user", headers=headers), timeout=60) as response:
             assert b'"al"' in response.read()
+
+
+@pytest.fixture
+def tls_sites(binary, access, tmp_path):
+    """Two servers of one warehouse that speak TLS, and their certificate."""
+    certificate, key = tmp_path / "certificate.pem", tmp_path / "key.pem"
+    extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
+    command = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=metlog", *extensions]
+    subprocess.run([*command, "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    extra = f'{access}[access.tls]\ncertificate = "{certificate}"\nkey = "{key}"\n'
+
+    class OverTls(Metlog):
+        def get(self, path):
+            return ask(f"https://127.0.0.1:{self.http}{path}", {}, verify=str(certificate)).content
+
+    with contextlib.ExitStack() as running:
+        sites = []
+        for name in ["one", "two"]:
+            (tmp_path / name).mkdir()
+            metlog = OverTls(binary, tmp_path / name, name=name, warehouse=tmp_path / "warehouse", extra=extra)
+            running.callback(metlog.kill)
+            sites.append(f"https://127.0.0.1:{metlog.http}")
+        yield *sites, str(certificate)
+
+
+def test_a_session_over_tls_holds_and_ends_on_every_server(tls_sites):
+    one, two, certificate = tls_sites
+
+    def visit(address, cookies, form=None):
+        return ask(address, PAGE, form, cookies=cookies, verify=certificate)
+
+    login = visit(f"{one}/login", None, {"user": "al", "password": PASSWORD})
+    pair, *attributes = login.headers["Set-Cookie"].split("; ")
+    name, _, session = pair.partition("=")
+    assert name == "__Host-metlog" and {"Secure", "HttpOnly", "Path=/", "SameSite=Lax"} <= set(attributes)
+    cookies = {name: session}
+    # Whoever can answer a request over plain HTTP can set a cookie without that prefix.
+    assert visit(f"{two}/dashboards", {"metlog_session": session}).headers["Location"].startswith("/login")
+
+    new = "/dashboards/-/new"
+    form = dict(PostedForm(visit(two + new, cookies).text).fields) | {"title": "Shop", "action": "save"}
+    [path] = {visit(site + new, cookies, form).headers["Location"].split("?")[0] for site in [one, two]}
+    visit(f"{two}{path}/edit", cookies, form | {"version": "1", "title": "Whole shop"})
+    assert "Version 1 , by al, " in text(visit(f"{one}{path}/edit", cookies).text)
+
+    assert "Max-Age=0" in visit(f"{two}/logout", cookies, {}).headers["Set-Cookie"]
+    until("the other server knows", lambda: visit(one + new, cookies).is_redirect)
+    assert visit(one + new, cookies, form | {"title": "Late"}).headers["Location"] == "/login"
