@@ -17,7 +17,7 @@ const SUBMITTED = "metlog_submitted";
 const OF_VIEW = ["from", "to", "zone", "back-to", "query.kind", "keep_range"];
 
 /** The user for whom the page was made, or "" on a server without users. */
-export const USER = document.querySelector("meta[name=user]")?.getAttribute("content") ?? "";
+export const USER = document.querySelector("meta[name=logged-in]")?.getAttribute("content") ?? "";
 
 /** @returns {[string, Draft][]} With the oldest first. */
 function load() {

@@ -26,7 +26,7 @@ pub(crate) fn head(
             meta name="viewport" content="width=device-width, initial-scale=1";
             meta name="color-scheme" content="light dark";
             meta name="zone" content=(zone_name(request));
-            @if let Some(user) = request.rights.user() { meta name="user" content=(user); }
+            @if let Some(user) = request.rights.user() { meta name="logged-in" content=(user); }
             @if let Some(seconds) = refresh_seconds { meta name="refresh-seconds" content=(seconds); }
             title { (visible_plain(title)) " · metlog" }
             link rel="icon" type="image/svg+xml" href=(asset("icon.svg"));

@@ -144,7 +144,7 @@ fn form(request: &RequestContext, fields: &Fields, error: Option<&SilenceError>)
         }
         div.actions {
             button.primary type="submit" { @if dismisses { "Dismiss" } @else { "Silence" } }
-            a.button href=(request.link("/alerts", &[])) { "Cancel" }
+            a.button.cancel href=(request.link("/alerts", &[])) { "Cancel" }
         }
     } });
     page.into_response()

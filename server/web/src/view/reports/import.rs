@@ -166,7 +166,7 @@ fn form(request: &RequestContext, library: &Library, fields: &Fields, problem: O
         (owner::menus(request, library, None, fields))
         div.actions {
             button.primary type="submit" { "Import" }
-            a.button href=(request.link("/alerts", &[])) { "Cancel" }
+            a.button.cancel href=(request.link("/alerts", &[])) { "Cancel" }
         }
     } });
     page
