@@ -180,6 +180,22 @@ def test_keep_corrects_history_but_not_where_rows_have_expired(start_metlog, fol
     assert code == 1 and "has deleted rows of `messages`" in output, output
 
 
+def test_result_is_not_sent_with_rows_that_were_erased_from_its_table(start_metlog, folder, binary):
+    with Stub() as hook:
+        metlog = start_metlog(
+            extra=web(folder) + f'[[alert.receivers]]\nname = "hook"\nurl = "http://{hook.address}/"\n'
+        )
+        buy(metlog, ("2026-12-05T12:00:00Z", "team", 1), ("2026-12-06T12:00:00Z", "secret", 20))
+        write(folder, MONTHLY + 'receiver = "hook"')
+        until("the table begins", lambda: kept(metlog) == {"2026-12-01": 21})
+
+        erase = [binary, "delete", "--config", metlog.config, "--table", "kept.revenue", "--containing", "secret"]
+        subprocess.run([*erase, "--yes"], check=True, capture_output=True, timeout=120)
+        code, output = keep(metlog, "revenue", "--send")
+        assert code == 1 and "erase from its source too" in output, output
+        assert (kept(metlog), hook.requests) == ({"2026-12-01": 1}, [])
+
+
 def test_failure_raises_an_alert_until_the_period_is_made_up(start_metlog, folder):
     with Stub() as ops:
         metlog = start_metlog(extra=web(folder) + f'[alert]\nwebhook = "http://{ops.address}/"\n')

@@ -126,14 +126,15 @@ impl Warehouse {
         let rows = host.rows(job, period).await?;
 
         let kept = match writer.as_mut().filter(|_| keeps) {
-            Some(writer) => writer.put(period, &rows.schema, &rows.batches).await.map(drop),
-            None => Ok(()),
+            Some(writer) => writer.put(period, &rows.schema, &rows.batches).await,
+            None => Ok(rows.rows() as u64),
         };
+        let has_erased_rows = kept.as_ref().is_ok_and(|kept| *kept < rows.rows() as u64);
         writer.take_if(|_| matches!(kept, Err(metlog_kept::Error::Erased)));
         match kept {
             // The rows may be among those that were erased, so they must not be sent either.
             Err(error @ metlog_kept::Error::Erased) => Err(error.into()),
-            kept => Ok(Computation { rows, kept: kept.map_err(Failure::from) }),
+            kept => Ok(Computation { rows, kept: kept.map(drop).map_err(Failure::from), has_erased_rows }),
         }
     }
 }
@@ -142,6 +143,25 @@ impl Warehouse {
 pub(super) struct Computation {
     pub rows: Batches,
     pub kept: Result<(), Failure>,
+    /// True if some of the rows were erased from the kept table, but not from its source.
+    has_erased_rows: bool,
+}
+
+impl Computation {
+    /// Sends the result, unless that would disclose erased rows. `requested` is as in [`Sending`].
+    pub(super) async fn send(
+        &self,
+        host: &dyn Host,
+        receiver: &str,
+        (job, period): (&Job, Period),
+        requested: Option<Micros>,
+    ) -> Result<(), Failure> {
+        if self.has_erased_rows {
+            let why = "the result is not sent: erase from its source too the rows that were erased from the kept table";
+            return Err(Failure::new(Remedy::Nothing, why));
+        }
+        host.send(receiver, Sending { job, period, rows: &self.rows, requested }).await
+    }
 }
 
 /// Settles a table after its results were stored. They are kept even if that fails.
@@ -221,8 +241,11 @@ impl Pass<'_> {
             Ok(()) => warehouse.compute(host, job, period, keeps, &mut self.writer).await,
             Err(failure) => Err(failure),
         };
-        let (rows, outcome) = match computed {
-            Ok(Computation { rows, kept }) => (Some(rows), kept),
+        let (result, outcome) = match computed {
+            Ok(result) => {
+                let kept = result.kept.clone();
+                (Some(result), kept)
+            }
             Err(failure) => (None, Err(failure)),
         };
         let is_over = outcome.err().is_none_or(|failure| self.note(place, failure));
@@ -230,18 +253,18 @@ impl Pass<'_> {
         let progress = &mut self.shared.progress;
         let owed = &mut progress.owed[place];
         owed.keeps &= !is_over;
-        owed.sends &= !is_over || rows.is_some();
+        owed.sends &= !is_over || result.is_some();
         owed.failures = owed.failures.saturating_add(u32::from(!is_over));
-        if let Some(rows) =
-            rows.as_ref().filter(|_| is_over && progress.last.as_ref().is_none_or(|last| last.start <= period.start))
+        if let Some(Computation { rows, .. }) =
+            result.as_ref().filter(|_| is_over && progress.last.as_ref().is_none_or(|last| last.start <= period.start))
         {
             progress.last = Some(Computed { start: period.start, at: host.now(), rows: rows.rows() as u64 });
         }
         // This also proves that the lease has outlasted the query, before anything is sent.
         self.commit(true).await?;
 
-        if let Some(rows) = &rows {
-            self.send(place, Sending { job, period, rows, requested: None }).await?;
+        if let Some(result) = &result {
+            self.send(place, result).await?;
         }
         self.shared.progress.tidy(job, &self.receivers, host.now());
         Ok(is_over)
@@ -259,9 +282,10 @@ impl Pass<'_> {
         Ok(())
     }
 
-    async fn send(&mut self, place: usize, result: Sending<'_>) -> Result<(), Stop> {
+    async fn send(&mut self, place: usize, result: &Computation) -> Result<(), Stop> {
+        let period = self.shared.progress.owed[place].period();
         for name in self.waiting_receivers(place) {
-            let outcome = self.host.send(&name, result).await;
+            let outcome = result.send(self.host, &name, (self.job, period), None).await;
             if outcome.err().is_none_or(|failure| self.note(place, failure)) {
                 self.shared.progress.owed[place].sent.insert(name);
                 self.commit(true).await?;

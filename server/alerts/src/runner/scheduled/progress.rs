@@ -2,10 +2,11 @@
 //!
 //! Each change creates the next version of `schedules/NAME/`, which only one server can do. A version has times and
 //! receivers' names, and never a row or a query's error.
-use super::failure::Failure;
+use super::failure::{Failure, Remedy};
 use super::job::Job;
 use futures::TryStreamExt;
 use metlog_kept::Period;
+use metlog_reports::number::iso;
 use metlog_reports::range::Micros;
 use metlog_store::checksum::{decode_json, encode_json};
 use object_store::path::Path;
@@ -93,7 +94,8 @@ impl Progress {
         let calendar = format!("{} {}", schedule.every.noun(), schedule.calendar.name());
         if self.calendar != calendar {
             let until = schedule.start(now - schedule.query_offset);
-            *self = Progress { calendar, until, lease: self.lease.take(), ..Progress::default() };
+            let missed = self.abandoned(now).or(self.missed.take());
+            *self = Progress { calendar, until, lease: self.lease.take(), missed, ..Progress::default() };
         }
 
         // A new table gets the last finished period, so that it can be tried at once.
@@ -115,6 +117,14 @@ impl Progress {
             self.owed.push(Owed { start: self.until, end, keeps: true, sends: true, ..Owed::default() });
             self.until = end;
         }
+    }
+
+    /// Describes the periods that are owed when the calendar changes. The new calendar has no such periods.
+    fn abandoned(&self, now: Micros) -> Option<Missed> {
+        let starts = Vec::from_iter(self.owed.iter().filter(|owed| !owed.is_extra).map(|owed| owed.start));
+        let first = iso(*starts.iter().min()?);
+        let why = format!("`every` or `zone` has changed before the period from {first} was done; run `metlog keep`");
+        Some(Missed { at: now, why: Failure::new(Remedy::Nothing, why), others: starts.len() as u64 - 1 })
     }
 
     /// Drops what is done, or is no longer wanted. `receivers` are those that get each result.

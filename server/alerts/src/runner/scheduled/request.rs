@@ -2,7 +2,7 @@
 use super::failure::{Failure, Remedy};
 use super::host::Server;
 use super::job::Job;
-use super::pass::{Computation, Host, Sending, finish};
+use super::pass::{Host, finish};
 use crate::runner::Alerts;
 use metlog_engine::Permissions;
 use metlog_kept::{Period, Writer, table_name};
@@ -181,17 +181,16 @@ impl Server<'_> {
             PeriodRun { period: job.schedule.label(period.start), from: iso(period.start), ..PeriodRun::default() };
         let now = self.now();
         let keeps = job.keeps(period.end, now);
-        let Computation { rows, kept } = match self.scheduler.warehouse.compute(self, job, period, keeps, writer).await
-        {
-            Ok(computation) => computation,
+        let result = match self.scheduler.warehouse.compute(self, job, period, keeps, writer).await {
+            Ok(result) => result,
             Err(failure) => return (run, vec![failure]),
         };
-        run.rows = Some(rows.rows() as u64);
-        run.table = (keeps && kept.is_ok()).then(|| format!("kept.{}", table_name(&job.report.name)));
+        run.rows = Some(result.rows.rows() as u64);
+        run.table = (keeps && result.kept.is_ok()).then(|| format!("kept.{}", table_name(&job.report.name)));
 
-        let mut failures = Vec::from_iter(kept.err());
+        let mut failures = Vec::from_iter(result.kept.clone().err());
         for name in if sends { self.receivers(job) } else { Vec::new() } {
-            match self.send(&name, Sending { job, period, rows: &rows, requested: Some(now) }).await {
+            match result.send(self, &name, (job, period), Some(now)).await {
                 Ok(()) => run.sent.push(name),
                 Err(failure) => failures.push(failure),
             }

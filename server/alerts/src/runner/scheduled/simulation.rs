@@ -366,6 +366,57 @@ impl Story {
     }
 }
 
+/// Returns a world without rows or troubles, a minute after January's last period is due, and a server in it.
+fn calm_world() -> (World, Warehouse) {
+    let began = (Instant::now(), moment("2026-02-01", 0).unwrap() + OFFSET + MINUTE);
+    let world = World { began, rows: Vec::new(), retention: 365 * DAY, events: Mutex::default() };
+    let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+    let kept = Kept::new(Arc::clone(&store), "w".into(), None);
+    (world, Warehouse { store, prefix: "w".into(), kept, server: "one".to_owned(), lease: MINUTE })
+}
+
+fn job(name: &str, schedule: &str) -> Job {
+    Job::read(name, &format!("title = 'Sales'\nsql = 'select :from'\n[schedule]\n{schedule}"), None).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_month_waits_until_the_table_that_it_reads_has_every_day() {
+    let (world, warehouse) = calm_world();
+    let days = job("days", "every = '1d'\nkeep = '400d'");
+    let month = Job { awaited: vec!["days".to_owned()], ..job("month", "every = '1mo'\nreceiver = 'finance'") };
+    let mut watch = Watch::default();
+    Watch::default().pass(&warehouse, &world, &days).await;
+    watch.pass(&warehouse, &world, &month).await;
+
+    sleep(Duration::from_hours(28 * 24)).await;
+    watch.pass(&warehouse, &world, &month).await;
+    assert!(watch.failure_of(&month).unwrap().message.contains("`days` has yet to keep"));
+    assert!(world.events.lock().inboxes.is_empty());
+
+    Watch::default().pass(&warehouse, &world, &days).await;
+    watch.pass(&warehouse, &world, &month).await;
+    let february = month.period(world.now() - DAY);
+    assert_eq!(Vec::from_iter(world.events.lock().inboxes.keys().cloned()), [("finance".to_owned(), february)]);
+    assert_eq!(watch.alert(false, world.now()), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_period_that_is_owed_when_the_zone_changes_raises_an_alert() {
+    let (world, warehouse) = calm_world();
+    let in_zone = |zone| job(REPORT, &format!("every = '1d'\nreceiver = 'chat'\nzone = '{zone}'"));
+    let mut watch = Watch::default();
+    watch.pass(&warehouse, &world, &in_zone("Asia/Tokyo")).await;
+    watch.pass(&warehouse, &world, &in_zone("UTC")).await;
+    assert_eq!(watch.alert(false, world.now()), None);
+
+    world.events.lock().trouble = Some(Trouble::ChatDown);
+    sleep(Duration::from_hours(24)).await;
+    watch.pass(&warehouse, &world, &in_zone("UTC")).await;
+    watch.pass(&warehouse, &world, &in_zone("Europe/Berlin")).await;
+    let alert = watch.alert(false, world.now()).unwrap();
+    assert!(alert.contains("the period from 2026-02-01T00:00") && alert.contains("given up"), "{alert}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn each_period_is_kept_and_sent_once_unless_its_rows_expire_first() {
     // Santiago skips a midnight, Havana repeats one, and Lord Howe changes its clocks by half an hour.
