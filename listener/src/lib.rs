@@ -279,7 +279,9 @@ impl Listener {
 
     /// True once a datagram without a sequence number has arrived, whose sender's losses would go unseen.
     pub fn has_unnumbered_senders(&self) -> bool {
-        self.inner.pipeline.counters.has_unnumbered_senders.load(std::sync::atomic::Ordering::Relaxed)
+        let counters = &self.inner.pipeline.counters;
+        let flags = [&counters.has_unnumbered_senders, &counters.has_unnumbered_on_inherited];
+        flags.iter().any(|flag| flag.load(std::sync::atomic::Ordering::Relaxed))
     }
 
     /// The sinks that have not received everything that is sealed.

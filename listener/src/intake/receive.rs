@@ -187,9 +187,7 @@ pub(super) fn receive(
             }
         }
         reject_truncated(ingest, code, &mut parts, &memory, state);
-        if !bound.is_inherited {
-            ingest.watch_for_unnumbered(code, parts.iter().map(|part| part.content(&memory)));
-        }
+        ingest.watch_for_unnumbered(code, bound.is_inherited, parts.iter().map(|part| part.content(&memory)));
         // The kernel's drops are journaled in their place between the datagrams, to be matched with their gaps.
         let may_share_record = |a: &FilledSlot, b: &FilledSlot| {
             b.dropped_before == 0 && (late_reader.is_none() || a.arrival_step() == b.arrival_step())

@@ -26,6 +26,8 @@ pub(crate) struct Counters {
     has_news: AtomicBool,
     /// True once a datagram without a sequence number has arrived at a socket that closes with this process.
     pub has_unnumbered_senders: AtomicBool,
+    /// The same for a socket that outlasts this process.
+    pub has_unnumbered_on_inherited: AtomicBool,
     pub(super) rejects: Rejects,
     pub rejections: Rejections,
     kernel: Mutex<KernelDrops>,
@@ -58,6 +60,7 @@ impl Counters {
             news: Mutex::default(),
             has_news: AtomicBool::new(false),
             has_unnumbered_senders: AtomicBool::new(false),
+            has_unnumbered_on_inherited: AtomicBool::new(false),
             rejects: Rejects::default(),
             rejections: Rejections::default(),
             kernel: Mutex::default(),

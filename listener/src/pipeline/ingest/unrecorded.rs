@@ -45,9 +45,15 @@ impl Ingest {
         }
     }
 
-    /// Looks at datagrams from a socket that closes with this process, for senders whose losses would go unseen then.
-    pub(crate) fn watch_for_unnumbered<'d>(&self, code: u8, mut datagrams: impl Iterator<Item = &'d [u8]>) {
-        let flag = &self.counters.has_unnumbered_senders;
+    /// Looks at datagrams for senders whose losses would go unseen. An inherited socket stays open during a restart.
+    pub(crate) fn watch_for_unnumbered<'d>(
+        &self,
+        code: u8,
+        is_inherited: bool,
+        mut datagrams: impl Iterator<Item = &'d [u8]>,
+    ) {
+        let counters = &self.counters;
+        let flag = if is_inherited { &counters.has_unnumbered_on_inherited } else { &counters.has_unnumbered_senders };
         // The first byte is that of fragments too.
         let is_unnumbered = |datagram: &[u8]| code != jaeger::CODE && datagram.first() != MAGIC.first();
         if !flag.load(Ordering::Relaxed) && datagrams.any(is_unnumbered) {

@@ -243,7 +243,8 @@ impl Banner {
             doubts,
             rejections: rejections(&request, &status, &fleet),
             has_had_losses,
-            has_unnumbered_senders: status.has_unnumbered_senders,
+            // Other listeners do not tell what kind of senders they have.
+            has_unnumbered_senders: status.has_unnumbered_senders || has_peers(&request, &fleet),
             is_any_running: is_any_running(&request, &fleet),
             request,
         }
@@ -273,7 +274,7 @@ impl Banner {
     /// Renders the banner, which says "Good" only if the services and the probers are well too. If only the pipeline is
     /// known to be healthy, the word is "Intake".
     pub(super) fn show(&self, is_rest_well: bool) -> Html {
-        let Banner { request, state: Some(state), wrong, doubts, rejections, has_had_losses, .. } = self else {
+        let Banner { request, state: Some(state), wrong, doubts, rejections, .. } = self else {
             return html! {};
         };
         let link = |place: &str| request.link(if place == ALERTS { "/alerts" } else { super::PIPELINE }, &[]) + place;
@@ -284,6 +285,7 @@ impl Banner {
 
         let assurance = self.assurance();
         let nothing_lost = assurance.as_str();
+        let with_alerts = format!("{assurance} Alerts need attention:");
         let (class, word, sentence) = match state {
             State::Good if is_rest_well && doubts.is_empty() => ("state good", "Good", nothing_lost),
             State::Good => ("state", "Intake", nothing_lost),
@@ -294,10 +296,7 @@ impl Banner {
                 ("state warn", "Attention", "Messages are being accepted, but something needs attention:")
             }
             State::Attention if is_overview => ("state", "Intake", nothing_lost),
-            State::Attention if *has_had_losses => {
-                ("state warn", "Attention", "Nothing was lost in the last day, but alerts need attention:")
-            }
-            State::Attention => ("state warn", "Attention", "Nothing was lost, but alerts need attention:"),
+            State::Attention => ("state warn", "Attention", with_alerts.as_str()),
             State::Losing => ("state bad", "Losing", "Messages are being lost now:"),
         };
         html! {
