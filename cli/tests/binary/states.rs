@@ -22,7 +22,7 @@ fn parts(page: &str) -> impl Iterator<Item = &str> {
 fn empty_notices(address: &str) -> usize {
     match address.split('?').next().unwrap() {
         "/reports" | "/live" | "/services/deploys" | "/explore/completions" => 0,
-        "/messages/row" | "/messages/row/fields" => 0,
+        "/messages/row" | "/messages/row/fields" | "/traces/upload" | "/traces/upload/0" | "/traces/diff" => 0,
         "/services" if address.contains("service=") => 2,
         "/overview/rejected" | "/overview/volume" | "/messages" | "/messages/patterns" | "/series" => 2,
         "/overview/pipeline" => 3,
@@ -54,8 +54,8 @@ fn every_view_of_an_empty_installation_says_that_there_is_nothing() {
         assert!(status == 200 || (status == 404 && address.contains("/traces/")), "{address}: {status}");
         let is_whole = page.ends_with("</main></body></html>") || !page.starts_with("<!doctype");
         assert!(is_whole, "{address} is cut off: {page}");
-        // A nonexistent message is the only thing that cannot be viewed.
-        if !address.starts_with("/messages/row") {
+        // Only what does not exist cannot be viewed: a message, an upload, or the traces to compare.
+        if !["/messages/row", "/traces/upload/", "/traces/diff"].iter().any(|path| address.starts_with(path)) {
             assert!(!page.contains("class=\"fault\""), "{address}: {page}");
         }
         for part in parts(&page) {

@@ -37,12 +37,12 @@ pub(crate) async fn complete(context: RequestContext, request: Request, next: Ne
     }
 }
 
-/// Returns `from` and `to` for all lines, in whole seconds. The range stays open if the files are still being written.
+/// Returns `from` and `to` for all lines, in whole seconds. The range stays open while the files are read or written.
 async fn ends(request: &RequestContext) -> Result<Option<[String; 2]>, ViewError> {
     let extent: Option<Extent> = request.query(EXTENT).await?.parse()?.pop();
     let Some(Extent { earliest: Some(earliest), latest: Some(latest) }) = extent else { return Ok(None) };
 
     let second = |at: Micros| iso(at.saturating_sub(at.rem_euclid(SECOND)));
-    let is_current = (request.now - HOUR..request.now).contains(&latest);
+    let is_current = partial::is_noted() || (request.now - HOUR..request.now).contains(&latest);
     Ok(Some([second(earliest), if is_current { String::new() } else { second(latest.saturating_add(SECOND)) }]))
 }
