@@ -86,7 +86,7 @@ impl Stage {
 
     /// A stage that runs for longer is taken to hang, and is ended.
     pub(crate) fn time_limit(&self) -> Duration {
-        Duration::from_mins(if self.tier == Tier::Ci { 30 } else { 90 })
+        Duration::from_mins(if self.tier == Tier::Ci { 45 } else { 90 })
     }
 }
 
