@@ -87,13 +87,6 @@ def words(sentence):
     return without_extent(re.sub(r"\d\d:\d\d", "T", re.sub(r"<[^>]*>", "", sentence)))
 
 
-def exported(metlog, link):
-    """The rows behind a link to Explore."""
-    query = dict(urllib.parse.parse_qsl(link.partition("?")[2]))
-    sql = query["sql"].replace(":from", f"timestamp '{query['from']}'").replace(":to", f"timestamp '{query['to']}'")
-    return metlog.sql(sql)
-
-
 def test_failing_calls_are_followed_to_the_dependency(metlog, now):
     traffic, ages = Traffic(now), range(2, 1800, 6)
     for ago in ages:
@@ -111,8 +104,8 @@ def test_failing_calls_are_followed_to_the_dependency(metlog, now):
         "Since T, calls to Redis fail (connection &lt;refused&gt;). api and stock fail because of it. "
         "At the same time, nginx fails."
     )
-    failed = exported(metlog, links(sentence)[1][1])
-    assert [span["status_message"] for span in failed] == ["connection <refused>"] * 40
+    failed = rows(card(metlog, links(sentence)[1][1], "results"))
+    assert [span.partition(" error ")[2] for span in failed] == ["connection <refused>"] * 40
     dependencies = rows(card(metlog, traffic.overview(), "dependencies"))
     assert [found.split()[:3] for found in dependencies] == [
         ["Redis", "cache", "failing"],

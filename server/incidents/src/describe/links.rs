@@ -73,13 +73,14 @@ impl<'l> Links<'l> {
     }
 
     pub(super) fn exception(self, id: &str) -> Link {
-        // Messages that name no environment would be missed in any.
-        let sent = self.system.services.get(&self.finding.service);
-        let are_named = sent.is_some_and(|sent| sent.messages_in("").is_none());
-        let environment = self.of_spans().environment.filter(|_| are_named).unwrap_or_default();
+        // Messages that name no environment would be missed in any, so the link then says that it wants none.
+        let has_unnamed =
+            self.system.services.get(&self.finding.service).and_then(|sent| sent.messages_in("")).is_some();
+        let environment = if has_unnamed { Some("") } else { self.of_spans().environment };
 
-        let named = [("service", self.finding.service.as_str()), ("id", id), ("environment", environment)];
-        self.during("/exceptions/one", named.map(|(key, value)| (key, value.to_owned())).into())
+        let mut parameters = vec![("service", self.finding.service.clone()), ("id", id.to_owned())];
+        parameters.extend(environment.map(|name| ("environment", name.to_owned())));
+        self.during("/exceptions/one", parameters)
     }
 
     /// Returns a link to the calls to a peer that match the filter `more`. `peer` is an index into `system.peers`.

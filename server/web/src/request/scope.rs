@@ -72,7 +72,7 @@ struct Searched {
     /// The term for the environment, which may name one field.
     environment: Option<String>,
     /// The terms that name neither the service nor the environment.
-    rest: String,
+    rest: Vec<String>,
 }
 
 impl Scope {
@@ -96,10 +96,9 @@ impl Scope {
     /// Takes a search apart. `service` is the one that the page's menu has chosen.
     fn from_search(table: Table, search: String, service: Option<String>) -> Scope {
         let mut scope = Scope { service, ..Scope::default() };
-        let mut searched = Searched { table, environment: None, rest: search };
-        let parts = Filter::parse(table, &searched.rest).map(|filter| filter.parts()).unwrap_or_default();
+        let mut searched = Searched { table, environment: None, rest: Vec::new() };
+        let parts = Filter::parse(table, &search).map(|filter| terms_of(&filter)).unwrap_or_default();
 
-        let mut rest = Vec::new();
         for part in &parts {
             match part.as_comparison().filter(|it| it.operator == Operator::Equal && !it.value.is_empty()) {
                 Some(it) if it.column == SERVICE && scope.service.as_ref().is_none_or(|own| *own == it.value) => {
@@ -109,12 +108,13 @@ impl Scope {
                     scope.environment = Some(it.value);
                     searched.environment = Some(part.to_string());
                 }
-                _ => rest.push(part.to_string()),
+                _ => searched.rest.push(part.to_string()),
             }
         }
 
-        if rest.len() < parts.len() {
-            searched.rest = all_of(rest);
+        // A search that names neither stays as it was written.
+        if searched.rest.len() == parts.len() && !search.is_empty() {
+            searched.rest = vec![search];
         }
         Scope { searched: Some(searched), ..scope }
     }
@@ -130,7 +130,7 @@ impl Scope {
     }
 
     /// Returns the terms of the page's search that name neither the service nor the environment.
-    pub(crate) fn rest(&self, table: Table) -> String {
+    pub(crate) fn rest(&self, table: Table) -> Vec<String> {
         self.searched(table).map(|searched| searched.rest.clone()).unwrap_or_default()
     }
 
@@ -150,22 +150,28 @@ impl Scope {
         }
 
         let service = service.map(|name| term(SERVICE, Operator::Equal, &name)).unwrap_or_default();
-        let names = all_of([service, self.in_environment(table)]);
+        let names = [service, self.in_environment(table)];
         match form {
-            Form::Comparison(_) => vec![(key, names), ("filter", self.rest(table))],
-            _ => vec![(key, all_of([names, self.rest(table)]))],
+            Form::Comparison(_) => vec![(key, all_of(names)), ("filter", all_of(self.rest(table)))],
+            _ => vec![(key, all_of(names.into_iter().chain(self.rest(table))))],
         }
     }
 
-    /// Narrows the search among a link's `parameters` to the environment.
+    /// Narrows the search among a link's `parameters` to the environment. It must have no `or` outside parentheses.
     pub(crate) fn narrow(&self, path: &str, parameters: &mut [(&str, String)]) {
         let Some((table, key)) = Form::from_path(path).and_then(Form::search) else { return };
         let there = self.in_environment(table);
 
         for (_, search) in parameters.iter_mut().filter(|(name, search)| *name == key && !search.contains(&there)) {
-            *search = all_of([std::mem::take(search), there.clone()]);
+            search.extend([" ", &there]);
         }
     }
+}
+
+/// Returns the terms that must all match, also those in parentheses.
+fn terms_of(filter: &Filter) -> Vec<Filter> {
+    let parts = filter.parts();
+    if parts.len() > 1 { parts.iter().flat_map(terms_of).collect() } else { parts }
 }
 
 /// Returns a search's terms for a service, an environment or a callee as people type them, such as `env:production`.

@@ -10,6 +10,9 @@ use crate::view::messages::of_trace::Logs;
 use maud::{Html, html};
 use metlog_engine::trace::tree::Node;
 use metlog_engine::trace::{Attribute, Span, value_of};
+use metlog_model::table::Table;
+use metlog_read::filter::{Operator, term};
+use metlog_reports::chart::all_of;
 
 /// The most events that are listed for one span.
 const EVENTS_MAX: usize = 500;
@@ -36,7 +39,7 @@ pub(super) fn show(
     let warnings: Vec<&String> = outlined.warnings.iter().chain(&span.warnings).collect();
     let id = span.span_id;
     let linking = spans_linking_to(span);
-    let filter = format!("name={}", metlog_read::filter::quoted(&span.name));
+    let filter = all_of([request.scope.in_environment(Table::Spans), term("name", Operator::Equal, &span.name)]);
     html! {
         div.detail {
             @for warning in warnings { p.banner.warn { (visible(warning)) } }

@@ -10,7 +10,6 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Html, html};
-use metlog_reports::chart::all_of;
 
 /// The number of seconds between reloads.
 const SECONDS: u32 = 2;
@@ -24,7 +23,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
 }
 
 async fn rows(request: RequestContext) -> Result<Html, ViewError> {
-    let filter = super::search::filter(&all_of(searched(&request)), "filter")?;
+    let filter = super::search::filter(&searched(&request), "filter")?;
     let rows = read::newest(&request, &filter).await?;
     if rows.is_empty() {
         return Ok(block::empty("No spans in the last ten minutes.", "They are shown here as they arrive."));

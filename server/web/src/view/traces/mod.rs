@@ -86,11 +86,11 @@ fn duration_terms(request: &RequestContext) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns the URL's search as two filters, so that the Compare tab can contrast the matches with similar spans.
+/// Returns the URL's search as two lists of terms, so that the Compare tab can contrast the matches with similar spans.
 ///
-/// The first filter selects the service, the environment and the operation (span name). The second has the other
+/// The first selects the service, the environment and the operation (span name). The second has the other
 /// conditions on spans.
-fn searched(request: &RequestContext) -> [String; 2] {
+fn terms(request: &RequestContext) -> [Vec<String>; 2] {
     let scope = &request.scope;
     let service = scope.service.as_deref().map(|name| if name == shown_service("") { "" } else { name });
     let among = [
@@ -98,17 +98,22 @@ fn searched(request: &RequestContext) -> [String; 2] {
         Some(scope.in_environment(Table::Spans)),
         request.get("operation").map(|name| term("name", Operator::Equal, name)),
     ];
-    let selected = [
-        Some(scope.rest(Table::Spans)),
-        (request.get("errors") == Some("1")).then(|| "status=error or attributes.error=true".to_owned()),
-    ];
-    [all_of(among.into_iter().flatten()), all_of(selected.into_iter().flatten().chain(duration_terms(request)))]
+
+    let mut selected = scope.rest(Table::Spans);
+    selected.extend((request.get("errors") == Some("1")).then(|| "status=error or attributes.error=true".to_owned()));
+    selected.extend(duration_terms(request));
+    [among.into_iter().flatten().collect(), selected]
+}
+
+/// Returns the URL's search as one filter.
+fn searched(request: &RequestContext) -> String {
+    all_of(terms(request).concat())
 }
 
 /// Renders the tabs of the Traces view, which keep the search.
 pub(super) fn tabs(request: &RequestContext) -> Html {
-    let [among, selected] = searched(request);
-    let whole = all_of([among.clone(), selected.clone()]);
+    let [among, selected] = terms(request).map(all_of);
+    let whole = searched(request);
     let link = |path: &str| match path {
         // Compare contrasts the matching spans with the other spans of the same service, environment and operation.
         COMPARE if request.path == COMPARE => request.here_with(&[]),
@@ -123,7 +128,7 @@ pub(super) fn tabs(request: &RequestContext) -> Html {
 
 /// Renders the tabs, and a search box for a tab that has no other controls.
 fn tabs_and_search(request: &RequestContext) -> Html {
-    let search = typed::shown(request, Table::Spans, &all_of(searched(request)));
+    let search = typed::shown(request, Table::Spans, &searched(request));
 
     html! {
         (tabs(request))

@@ -2,7 +2,7 @@
 //! service's operations.
 mod read;
 
-use super::{colour, format, searched, tabs_and_search};
+use super::{colour, format, tabs_and_search, terms};
 use crate::cell::or_dash;
 use crate::part::block;
 use crate::part::chart::Links;
@@ -134,15 +134,14 @@ async fn course(request: RequestContext, title: &str, value: &str, unit: &str) -
     let scaled = if is_scaled(&request) && unit == "/s" { ", scaled by sampling probability" } else { "" };
     chart.caption = format!("{title} by {column}{scaled}");
     chart.unit = unit.to_owned();
-    let search = all_of(searched(&request));
+    let search = terms(&request).concat();
     let links = Links::by_name(&chart, bucket, |name| {
-        let terms = [
-            Some(search.clone()),
+        let more = [
             name.map(|name| term(column, Operator::Equal, name)),
             (request.get("kinds") != Some("all")).then(|| "kind=server or kind=consumer".to_owned()),
             (unit == "%").then(|| "status=error".to_owned()),
         ];
-        let filter = all_of(terms.into_iter().flatten());
+        let filter = all_of(search.iter().cloned().chain(more.into_iter().flatten()));
         let sort = if unit == "ms" { "longest" } else { "" };
         request.link("/traces", &[("filter", &filter), ("results", "spans"), ("sort", sort)])
     });

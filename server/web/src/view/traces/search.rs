@@ -184,7 +184,7 @@ async fn form(request: RequestContext) -> Result<Html, ViewError> {
 /// duration gets none, because a filter on spans cannot express that limit.
 fn save_links(request: &RequestContext) -> Html {
     let is_of_spans = wanted(request).is_ok_and(|search| !search.has_trace_duration());
-    let keys = Keys::new([("of", "spans"), ("filter", &all_of(searched(request)))]);
+    let keys = Keys::new([("of", "spans"), ("filter", &searched(request))]);
     let chart = Description::from_keys(&keys).ok().filter(|_| is_of_spans);
     chart.map(|chart| described::save_links(request, &chart, &chart.keys)).unwrap_or_default()
 }

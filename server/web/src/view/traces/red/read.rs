@@ -6,7 +6,6 @@ use crate::part::durations;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use crate::view::traces::{search, searched};
-use metlog_reports::chart::all_of;
 use serde::Deserialize;
 
 /// The most services or operations that are listed.
@@ -51,7 +50,7 @@ fn condition(request: &RequestContext) -> Result<String, ViewError> {
         conditions.push(SERVED.to_owned());
     }
 
-    let wanted = search::filter(&all_of(searched(request)), "filter")?;
+    let wanted = search::filter(&searched(request), "filter")?;
     conditions.extend((!wanted.is_all()).then(|| format!("({})", wanted.to_sql())));
     Ok(conditions.join(" and "))
 }
