@@ -350,8 +350,6 @@ class Question:
         own, _ = SOURCES[source]
         name = f"p{self.percent}" if measure == "percentile" else measure
         self.keys = own | {"measure" if "of" in own else "stat": name, "by": self.by}
-        if source.startswith("statsd") and self.by == "host":
-            self.keys["by"] = "tag:host"
         self.keys |= {"every": self.every} if self.every else {"show": "number"}
         self.search = {"filter" if "of" in own else "find": self.typed}
 
@@ -676,12 +674,10 @@ def test_sent_metrics_keep_the_groups_that_saved_charts_rely_on(metlog):
         [f"pool.size:1|g|#{tags}|T{NOON - 9}", f"pool.size:2|g|#host:db-2|T{NOON - 9}"],
     )
     until("the metrics", lambda: metlog.one("select count(*) from metrics") == 2)
-    on_host = {"pool.size " + metlog.one("select min(hostname) from metrics"): 3}
-    assert lines_of(metlog, "pool.size", by="host") == on_host
-    assert lines_of(metlog, "pool.size", by="tag:host") == {
-        "pool.size db-1": 1,
-        "pool.size db-2": 2,
-    }
+    on_listener = {"pool.size " + metlog.one("select min(hostname) from metrics"): 3}
+    assert lines_of(metlog, "pool.size", by="hostname") == on_listener
+    on_host = {"pool.size db-1": 1, "pool.size db-2": 2}
+    assert lines_of(metlog, "pool.size", by="host") == lines_of(metlog, "pool.size", by="tag:host") == on_host
     for by in ["service", "version", "environment"]:
         assert lines_of(metlog, "pool.size", by=by) == {
             f"pool.size {own[by]}": 1,

@@ -12,6 +12,9 @@ use std::borrow::Cow;
 
 /// The tags in which a statsd line can name its sender, with the preferred one first.
 const HOST_TAGS: [&str; 3] = ["tags.host", "tags.hostname", "tags.host.name"];
+/// The tags that show a series to be of OTLP. A statsd line may have the second too.
+const SCOPE_TAG: &str = "tags.otel.scope.name";
+const SERVICE_TAG: &str = "tags.service.name";
 /// What follows a metric's host if the sender is unknown. statsd's protocol names no host.
 const OF_LISTENER: &str = " (listener)";
 
@@ -236,10 +239,7 @@ impl Field {
     pub fn search(&self, value: Option<&str>) -> String {
         match (&self.place, value) {
             (Place::Entries(entries), _) => search_first(entries, value),
-            (Place::Sender, _) => match value.and_then(|host| host.strip_suffix(OF_LISTENER)) {
-                Some(listener) => all_of([term("hostname", Operator::Equal, listener), search_first(&HOST_TAGS, None)]),
-                None => search_first(&[&HOST_TAGS[..], &["hostname"]].concat(), value),
-            },
+            (Place::Sender, _) => search_sender(value),
             (Place::Duration, Some(ms)) => format!("duration_nanos={:.0}", 1e6 * ms.parse::<f64>().unwrap_or_default()),
             (Place::Duration, None) => "not duration_nanos>=0".to_owned(),
             (Place::Number, None) => format!("not ({0}>=0 or {0}<0)", self.name),
@@ -274,12 +274,29 @@ fn first_of(table: Table, entries: &[impl AsRef<str>]) -> String {
 /// The column `hostname` has the sender of an OTLP point, whose tag `host` rather names a host that was called. For a
 /// statsd line, the column has the listener. Only the tags tell a series' protocol: OTLP names a scope or a service.
 fn sender_sql() -> String {
+    let [scope, service] = [SCOPE_TAG, SERVICE_TAG].map(|tag| first_of(Table::Metrics, &[tag]));
     format!(
-        "coalesce(case when tags['otel.scope.name'] is not null then nullif(hostname, '') end, {}, \
-         case when tags['service.name'] is null and hostname != '' then concat(hostname, {}) end, nullif(hostname, ''))",
+        "coalesce(case when {scope} is not null then nullif(hostname, '') end, {}, \
+         case when coalesce({scope}, {service}) is null and hostname != '' then concat(hostname, {}) end, \
+         nullif(hostname, ''))",
         first_of(Table::Metrics, &HOST_TAGS),
         string(OF_LISTENER)
     )
+}
+
+/// Returns the search for the rows for which [`sender_sql`] gives `host`.
+fn search_sender(host: Option<&str>) -> String {
+    let is_untagged = search_first(&HOST_TAGS, None);
+    let in_column = |name: &str| term("hostname", Operator::Equal, name);
+    let Some(host) = host else { return all_of([in_column(""), is_untagged]) };
+    if let Some(listener) = host.strip_suffix(OF_LISTENER) {
+        return all_of([in_column(listener), is_untagged, lacks(SCOPE_TAG), lacks(SERVICE_TAG)]);
+    }
+
+    let has = |tag: &str| term(tag, Operator::Matches, "");
+    let of_otlp = format!("{} ({} or ({} {is_untagged}))", in_column(host), has(SCOPE_TAG), has(SERVICE_TAG));
+    let tagged = search_first(&HOST_TAGS, Some(host));
+    format!("({of_otlp}) or (({} or {}) ({tagged}))", lacks(SCOPE_TAG), in_column(""))
 }
 
 fn lacks(name: &str) -> String {
