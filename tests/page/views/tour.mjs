@@ -90,7 +90,7 @@ async function walk(page, server, when) {
 
   await open("Dashboards");
   await click("Explore");
-  await page.getByRole("button", { name: "Run" }).click();
+  await page.getByRole("button", { name: "Run", exact: true }).click();
   await page.locator("#result .u-over").waitFor();
   await click("Reports");
   await click("Revenue by region");
