@@ -113,11 +113,69 @@ export default async function traces(browser, server) {
   check((await (await fetch(`${server.base}/traces/77`)).status) === 404, "a trace that is not there");
   for (const format of ["jaeger", "otlp", "csv", "parquet"]) check((await fetch(`${server.base}/traces/1/export?format=${format}`)).ok, `a file of ${format}`);
 
-  const file = Buffer.from(await (await fetch(`${server.base}/traces/1/export?format=jaeger`)).arrayBuffer());
-  const upload = await browser.open("/traces");
-  await upload.locator("details summary", { hasText: "Open a trace file" }).click();
-  await upload.locator("form[data-upload] input[type=file]").setInputFiles({ name: "trace.json", mimeType: "application/json", buffer: file });
-  await upload.waitForURL(/upload/);
-  check(/checkout/.test(await upload.locator("main").textContent()), "a file is shown");
-  await browser.judge(upload, "traces-upload");
+  await comparison(browser);
+  await upload(browser, server);
+}
+
+/** Two traces are compared from the list, and from a trace's page. On a phone, the durations stay in sight. */
+async function comparison(browser) {
+  const page = await browser.open("/traces?filter=service%3Dshop");
+  const ticks = page.locator("#results input[name=trace]");
+  await ticks.nth(0).check();
+  await ticks.nth(2).check();
+  check(await durationsFitPhone(page), "the list's durations are in sight on a phone");
+  await page.getByRole("button", { name: "Compare two ticked traces" }).click();
+  await page.locator("table.diff").waitFor();
+  check(/4 spans in both, 1 only in A, 0 only in B/.test(await page.locator("#span-by-span").textContent()), "spans are paired");
+  check(await page.locator("table.diff .slower").first().textContent() === "+20 ms", "the root's change is shown");
+  await page.locator("table.diff summary").first().click();
+  check(await durationsFitPhone(page), "the compared durations are in sight on a phone");
+  await browser.judge(page, "traces-diff");
+
+  await page.locator("table.diff td.n a").first().click();
+  await page.getByRole("link", { name: "Compare with another trace" }).click();
+  await page.locator("#stored-traces-of-the-same-operation td.action a").first().waitFor();
+  await browser.judge(page, "traces-choice");
+  await page.locator("#stored-traces-of-the-same-operation td.action a").first().click();
+  await page.locator("table.diff").waitFor();
+}
+
+async function durationsFitPhone(page) {
+  const before = page.viewportSize();
+  await page.setViewportSize({ width: 390, height: 800 });
+  const fit = await page.locator("table.spans").evaluate((table) => {
+    const edge = table.parentElement.getBoundingClientRect().right + 1;
+    const cells = [...table.querySelectorAll("td.n")];
+    return cells.length > 0 && cells.every((cell) => cell.getBoundingClientRect().right <= edge);
+  });
+  await page.setViewportSize(before);
+  return fit;
+}
+
+/** A chosen file, and pasted text, get the pages of stored traces, at addresses that last. */
+async function upload(browser, server) {
+  const saved = async (path) => (await fetch(`${server.base}${path}`)).text();
+  const page = await browser.open("/traces");
+  await page.locator("details summary", { hasText: "Open a trace file" }).click();
+  const buffer = Buffer.from(await saved("/traces/export?service=shop&format=jaeger"));
+  await page.locator("form[data-upload] input[type=file]").setInputFiles({ name: `${HOSTILE.image}.json`, mimeType: "application/json", buffer });
+  await page.waitForURL(/upload/);
+  check(await page.locator("#results tbody tr").count() === 30, "all traces of the file are listed");
+  await browser.judge(page, "traces-upload");
+
+  await page.locator("#results td.name a").last().click();
+  await page.locator("a.reload").click();
+  await page.locator("a.permalink").click();
+  await page.waitForURL(/upload\..*from=/);
+  check(await page.locator("ol.waterfall > li").count() === 5, "an uploaded trace survives Refresh and Permalink");
+  await page.keyboard.press("j");
+  await page.keyboard.press("h");
+  await page.waitForURL(/closed=/);
+  check(await page.locator("ol.waterfall > li").count() === 1, "its keys fold spans");
+
+  await page.getByRole("link", { name: "Compare with another trace" }).click();
+  await page.getByLabel("Trace as JSON").fill(await saved("/traces/2/export?format=otlp"));
+  await page.getByRole("button", { name: "Open", exact: true }).click();
+  await page.locator("table.diff").waitFor();
+  check(await page.locator("table.diff tbody tr").count() === 5, "a trace of a file is compared with a pasted one");
 }
