@@ -75,6 +75,7 @@ def test_only_the_same_submission_is_a_repetition(metlog):
     metlog.stop()
     metlog.start()
     assert save(metlog, NEW, KEY | ANSWER) == first
+    assert save(metlog, NEW, ANSWER | KEY) == first, "Enter and a click put the fields in different orders"
 
     others = [KEY | {"title": "Other"}, {"submission": "ef"}, {}, {}]
     assert len({first, *[save(metlog, NEW, ANSWER | other) for other in others]}) == 5

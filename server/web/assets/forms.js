@@ -30,6 +30,9 @@ const isSame = (a, b) => JSON.stringify(a ?? []) === JSON.stringify(b ?? []);
 /** @type {(form: HTMLFormElement) => HTMLInputElement[]} Menus and text areas are used in the same way. */
 const controlsOf = (form) => /** @type {HTMLInputElement[]} */ ([...form.elements].filter((it) => it.matches("input, select, textarea")));
 
+/** @type {(control: HTMLInputElement) => boolean} */
+const isChoice = ({ type }) => type === "checkbox" || type === "radio";
+
 /** @param {HTMLFormElement} form */
 function valuesOf(form) {
   /** @type {Values} */
@@ -44,8 +47,10 @@ function valuesOf(form) {
  * @param {string[]} values */
 function fill(form, name, values) {
   const left = [...values];
-  for (const control of controlsOf(form).filter((it) => it.name === name)) {
-    if (["checkbox", "radio"].includes(control.type)) {
+  const controls = controlsOf(form).filter((it) => it.name === name);
+  // A text box beside a list of choices takes only what the list lacks.
+  for (const control of [...controls.filter(isChoice), ...controls.filter((it) => !isChoice(it))]) {
+    if (isChoice(control)) {
       control.checked = left.includes(control.value);
       if (control.checked) left.splice(left.indexOf(control.value), 1);
     } else if (control.type === "hidden" && left.length === 0) {

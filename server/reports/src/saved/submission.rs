@@ -55,10 +55,12 @@ impl Library {
     /// Claims the submission of a form to `address`, or waits for the request that has claimed it. `form` has a
     /// [key](Submission::new_key) among its fields.
     #[boxed]
-    pub async fn submit(&self, address: &str, form: &[u8], by: &Permissions) -> Result<Turn, Error> {
+    pub async fn submit(&self, address: &str, form: &[(String, String)], by: &Permissions) -> Result<Turn, Error> {
         let versions = Arc::clone(self.writable(by)?);
-        let sender = serde_json::json!([by.user(), address]).to_string();
-        let name = hex::encode(&Sha256::new().chain_update(sender).chain_update(form).finalize()[..16]);
+        // Enter and a click press different buttons that mean the same, so a field's position must not count.
+        let mut fields = form.to_vec();
+        fields.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let name = hex::encode(&Sha256::digest(serde_json::json!([by.user(), address, fields]).to_string())[..16]);
         // After a lost response, the store's client knows its own write by the content.
         let claim = Origin::default().file(&Submission::new_key())?;
 

@@ -2,6 +2,7 @@
 //!
 //! Every form that changes something has the [`field`], and every route that takes a form is behind [`once`]. A handler
 //! shows that it has acted by redirecting, or else by [`Acted`].
+use crate::request::pairs;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderValue, StatusCode, header};
@@ -72,7 +73,8 @@ pub(crate) async fn once(library: Library, request: Request, next: Next) -> Resp
 
 async fn take_turn(library: Library, by: Permissions, form: Bytes, request: Request, next: Next) -> Response {
     let address = request.uri().path_and_query().map(ToString::to_string).unwrap_or_default();
-    let submission = match library.submit(&address, &form, &by).await {
+    let fields = pairs(&String::from_utf8_lossy(&form));
+    let submission = match library.submit(&address, &fields, &by).await {
         Ok(Turn::First(submission)) => submission,
         Ok(Turn::Repeated(address)) => return Redirect::to(&address).into_response(),
         Ok(Turn::Unknown) => return (StatusCode::SERVICE_UNAVAILABLE, UNKNOWN).into_response(),
