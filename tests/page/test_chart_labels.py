@@ -100,8 +100,14 @@ def test_counters_are_counters_and_timers_weigh_their_sample_rates(metlog):
     calls = [10] * 10 + [1000] * 50
 
     assert total(metlog, "/series/chart") == 58
-    assert counts(metlog, "/series/chart", by="name", show="top", filter="name~o") == {"orders": 50}
-    assert [total(metlog, "/series/chart", filter=it) for it in ["name=job", "kind=timer"]] == [len(calls)] * 2
+    assert counts(metlog, "/series/chart", by="name", show="top") == {"orders": 50, "failures": 8}
+    for search in ["name=job", "name~^j", "text=job", "kind=timer"]:
+        assert total(metlog, "/series/chart", filter=search) == len(calls), search
+    for search in ["name!=failures", "not (name=failures or name=x)"]:
+        assert total(metlog, "/series/chart", filter=search) == 50, search
+
+    [both] = downloaded(metlog, page(metlog, "/series/chart", measure2="count", only2="name=job", show="number"))
+    assert [float(value) for value in both.values()] == [58, len(calls)]
     share = total(metlog, "/series/chart", kind="ratio", part="name=failures", whole="name=job")
     assert share == pytest.approx(100 * 8 / len(calls))
 
@@ -131,6 +137,9 @@ def test_a_picker_narrows_a_funnel_as_by_does(metlog):
         panel = card(metlog, f"{path}?src={group['src']}", "p0")
         for markup in [panel, page(metlog, links(panel)[0][1])]:
             assert [int(row.split()[1]) for row in rows(markup)] == expected
+
+    searched = card(metlog, f"{path}?panel-filter=src:ads", "p0")
+    assert [int(row.split()[1]) for row in rows(searched)] == [7, 0], "the search box applies to every step"
 
     [cohort] = rows(card(metlog, f"{path}?src=seo", "p1"))
     assert [int(count) for count in cohort.split()[1::3]][:2] == [4, 1]

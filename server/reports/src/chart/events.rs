@@ -10,7 +10,7 @@ use metlog_model::time::SECOND;
 use metlog_model::wire::Severity;
 use metlog_read::filter::{Filter, Operator};
 use metlog_read::sampling::span_weight;
-use metlog_read::{as_typed, extract};
+use metlog_read::{as_typed, extract, labels};
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
@@ -121,37 +121,56 @@ pub struct Events {
     pub report: Option<String>,
     /// The search that the rows must match, from the key `filter`.
     pub filter: Filter,
-    /// The SQL condition for the kinds of metrics that count, if the source is counters.
-    pub kinds: Option<String>,
+    /// True if any of the chart's searches [asks for timers](asks_for_timers).
+    pub(super) reads_timers: bool,
 }
 
-/// Returns the SQL condition for the rows of a chart of counters. A timer's samples are no increments, so they count
-/// only if a search asks for the timer, as in a ratio of `name=errors` to `name=request_time`, or for `kind=timer`.
-fn counted_kinds(keys: &Keys) -> String {
-    let mut kinds = vec!["kind = 'counter'".to_owned()];
-    for (_, search) in keys.pairs().filter(|(key, _)| is_search(key)) {
-        let printed = keys.parse_alone(search).map(|filter| filter.to_string()).unwrap_or_default();
-        let terms = WORD.find_iter(&printed).filter_map(|word| keys.parse_alone(word.as_str()).ok()?.as_comparison());
-        for term in terms.filter(|term| term.operator == Operator::Equal) {
-            match (term.column.as_str(), term.value.as_str()) {
-                ("kind", "timer") => return "kind in ('counter', 'timer')".to_owned(),
-                ("name", name) => kinds.push(format!("(kind = 'timer' and name = {})", string(name))),
-                _ => {}
-            }
-        }
-    }
-    format!("({})", kinds.join(" or "))
+/// A timer's samples are no increments, so a chart of counters has them only for a search that chooses metrics by
+/// their name or kind, as in a ratio of `name=errors` to `name=request_time`. Ruling names out chooses none.
+fn asks_for_timers(search: &Filter) -> bool {
+    let chooses = |term: &Filter| {
+        labels::is_of_names(term)
+            && term.as_comparison().is_none_or(|it| matches!(it.operator, Operator::Equal | Operator::Matches))
+    };
+    let parts = Vec::from_iter(search.parts().iter().map(Filter::to_string));
+    let words = parts.iter().filter(|part| !part.starts_with("not ")).flat_map(|part| WORD.find_iter(part));
+    words.filter_map(|word| Filter::parse(Table::Metrics, word.as_str()).ok()).any(|term| chooses(&term))
+}
+
+/// Returns the SQL condition for the kinds of metrics that a chart of counters reads.
+fn counted_kinds(has_timers: bool) -> &'static str {
+    if has_timers { "kind in ('counter', 'timer')" } else { "kind = 'counter'" }
 }
 
 impl Events {
     pub(super) fn from_keys(keys: &Keys) -> Result<Events, InvalidChart> {
         let source = Source::from_keys(keys);
+        let mut searches =
+            keys.pairs().filter(|(key, _)| is_search(key)).filter_map(|(_, it)| keys.parse_alone(it).ok());
         Ok(Events {
             source,
             report: keys.report().map(str::to_owned),
             filter: keys.filter("filter", source.table())?,
-            kinds: (source == Source::Counters).then(|| counted_kinds(keys)),
+            reads_timers: source == Source::Counters && searches.any(|search| asks_for_timers(&search)),
         })
+    }
+
+    /// True if one of the chart's further searches must leave out the timers that another one has asked for.
+    pub(super) fn skips_timers(&self, search: &Filter) -> bool {
+        self.reads_timers && !asks_for_timers(&self.filter) && !asks_for_timers(search)
+    }
+
+    /// Returns the SQL condition for those of the rows that count for one of the chart's further searches.
+    pub(super) fn condition(&self, search: &Filter) -> String {
+        match self.skips_timers(search) {
+            true => format!("({}) and {}", search.to_sql(), counted_kinds(false)),
+            false => search.to_sql(),
+        }
+    }
+
+    /// Returns the SQL condition for the rows of `metrics` that a chart of counters counts for a search.
+    pub fn of_counters(&self, search: &Filter) -> String {
+        format!("{} and ({})", counted_kinds(self.reads_timers && asks_for_timers(search)), search.to_sql())
     }
 
     /// Returns the table name and the `where` clause for the rows from `start` until `:to`.
@@ -161,9 +180,11 @@ impl Events {
 
     /// Returns the table name and the `where` clause for the rows between two SQL times.
     pub(super) fn between(&self, start: &str, end: &str) -> String {
-        let within = match &self.kinds {
-            Some(kinds) => format!("timestamp > {start} and timestamp <= {end} and {kinds}"),
-            None => format!("timestamp >= {start} and timestamp < {end}"),
+        let within = match self.source {
+            Source::Counters => {
+                format!("timestamp > {start} and timestamp <= {end} and {}", counted_kinds(self.reads_timers))
+            }
+            _ => format!("timestamp >= {start} and timestamp < {end}"),
         };
         let search = if self.filter.is_all() { String::new() } else { format!(" and ({})", self.filter.to_sql()) };
         match &self.report {

@@ -163,7 +163,7 @@ impl Funnel {
     /// The SQL function `funnel_steps` takes such a history, the time limit and optionally the latest start, and
     /// returns how many steps the user took.
     fn histories(&self, start: &str, end: &str) -> String {
-        let conditions = Vec::from_iter(self.steps.iter().map(|step| format!("({})", step.to_sql())));
+        let conditions = Vec::from_iter(self.steps.iter().map(|step| format!("({})", self.events.condition(step))));
         let bits = conditions.iter().enumerate();
         let bits = bits.map(|(at, step)| format!("case when {step} then {} else 0 end", 1 << at));
         let mut of_event = String::new();

@@ -117,7 +117,11 @@ impl Grouped {
     pub(super) fn from_keys(keys: &Keys) -> Result<Grouped, InvalidChart> {
         let events = Events::from_keys(keys)?;
         let table = events.source.table();
-        let measures = Measured::all_from_keys(keys, table)?;
+        let mut measures = Measured::all_from_keys(keys, table)?;
+        for measured in &mut measures {
+            measured.skips_timers = events.skips_timers(&measured.only);
+        }
+
         let mut ratio = None;
         if keys.kind() == "ratio" {
             keys.required("part", "a search for the part")?;
@@ -278,14 +282,16 @@ impl Grouped {
         columns.extend(self.by.iter().zip(self.keys()).map(|(field, key)| format!("{} as {key}", field.text())));
         for measured in &self.measures {
             columns.extend(measured.measure.input().map(|input| format!("{input} as {}", measured.input_column())));
-            columns.extend(measured.condition_column().map(|name| format!("({}) as {name}", measured.only.to_sql())));
+            let condition = self.events.condition(&measured.only);
+            columns.extend(measured.condition_column().map(|name| format!("({condition}) as {name}")));
         }
         let weight = self.measures.iter().find_map(|measured| self.weight(&measured.measure));
         columns.extend(weight.map(|weight| format!("{weight} as weight")));
         let mut from = self.events.since(start);
         if let Some(Ratio { part, whole }) = &self.ratio {
-            columns.push(format!("({}) as is_part, ({}) as is_whole", part.to_sql(), whole.to_sql()));
-            from.push_str(&format!(" and (({}) or ({}))", part.to_sql(), whole.to_sql()));
+            let [part, whole] = [part, whole].map(|search| self.events.condition(search));
+            columns.push(format!("({part}) as is_part, ({whole}) as is_whole"));
+            from.push_str(&format!(" and (({part}) or ({whole}))"));
         }
         format!("(select {}\n      from {from})", columns.join(", "))
     }

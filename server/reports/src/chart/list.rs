@@ -79,7 +79,7 @@ impl List {
         // On a page, `details` shows some of a message's fields. The query has all of them instead.
         let columns = distinct(names.map(|name| if name == "details" { "fields" } else { name }).map(str::to_owned));
         let filter = keys.filter("filter", Table::Messages)?;
-        let events = Events { source: Source::Logs, report: None, filter, kinds: None };
+        let events = Events { source: Source::Logs, report: None, filter, reads_timers: false };
         Ok(List { events, columns, order: Order::from_text(keys.get("sort").unwrap_or_default()) })
     }
 

@@ -152,6 +152,8 @@ pub struct Measured {
     /// The aggregate that is computed over the matching rows.
     pub measure: Measure,
     pub(super) only: Filter,
+    /// True if the measure leaves out the timers that a chart of counters reads for another measure.
+    pub(super) skips_timers: bool,
     /// The measure's position among the [`MEASURE_KEYS`], counted from 1.
     pub(super) number: usize,
 }
@@ -165,7 +167,7 @@ impl Measured {
                 continue;
             }
             let measure = Measure::from_keys(keys, key, field_key, table)?;
-            let measured = Measured { measure, only: keys.filter(only_key, table)?, number };
+            let measured = Measured { measure, only: keys.filter(only_key, table)?, skips_timers: false, number };
             let names = measured.names();
             if all.iter().flat_map(Measured::names).any(|name| names.contains(&name)) {
                 return Err(InvalidChart::new(key, "repeats an earlier measure; choose another, or give it a search"));
@@ -190,7 +192,7 @@ impl Measured {
     /// Returns the name of the column in that subquery that is true for the measure's rows, or `None` if the measure
     /// uses all rows.
     pub(super) fn condition_column(&self) -> Option<String> {
-        (!self.only.is_all()).then(|| format!("is_of_{}", self.number))
+        (!self.only.is_all() || self.skips_timers).then(|| format!("is_of_{}", self.number))
     }
 }
 

@@ -123,16 +123,20 @@ impl Description {
         Description::from_keys(&self.keys.clone().with(key, value))
     }
 
-    /// Returns the key of the search that narrows the chart, or `None` if this kind of chart has no search. A funnel
-    /// and retention are narrowed by how a user starts, since the user's later rows often lack the field.
+    /// Returns the key of the search that selects the chart's rows, or `None` if this kind of chart has no search.
     pub fn search_key(&self) -> Option<&'static str> {
-        ["among", "first", "filter", "find"].into_iter().find(|key| self.known_keys.contains(key))
+        ["filter", "find"].into_iter().find(|key| self.known_keys.contains(key))
     }
 
-    /// Returns the same chart, limited to the rows that also match `more`. Returns `None` if the chart cannot apply
-    /// such a filter.
-    pub fn narrowed(&self, more: Filter) -> Option<Description> {
-        let key = self.search_key()?;
+    /// Like [`Description::search_key`], for a dashboard's picker. It chooses the users of a funnel or of retention by
+    /// how they start, since their later rows often lack the field.
+    pub fn picker_key(&self) -> Option<&'static str> {
+        ["among", "first"].into_iter().find(|key| self.known_keys.contains(key)).or(self.search_key())
+    }
+
+    /// Returns the same chart, with `more` added to the search in `key`. Returns `None` if the chart cannot apply such a
+    /// filter.
+    pub fn narrowed(&self, key: &str, more: Filter) -> Option<Description> {
         self.with(key, &self.keys.filter(key, more.table()).ok()?.and(more).to_string()).ok()
     }
 

@@ -56,14 +56,12 @@ pub(crate) fn address(request: &RequestContext, keys: &Keys) -> String {
 /// filter.
 pub(crate) fn rows(request: &RequestContext, events: &Events, search: &str) -> Option<String> {
     let table = events.source.table();
-    match (&events.report, &events.kinds) {
-        (Some(report), _) => {
-            Some(report_in_explore(request, report, &Filter::parse_own_columns(search).ok()?.to_sql()))
+    match &events.report {
+        Some(report) => Some(report_in_explore(request, report, &Filter::parse_own_columns(search).ok()?.to_sql())),
+        None if events.source == Source::Counters => {
+            Some(in_explore(request, table, &events.of_counters(&Filter::parse(table, search).ok()?)))
         }
-        (None, Some(kinds)) => {
-            Some(in_explore(request, table, &format!("{kinds} and ({})", Filter::parse(table, search).ok()?.to_sql())))
-        }
-        (None, None) => stored_rows(request, events.source, search),
+        None => stored_rows(request, events.source, search),
     }
 }
 

@@ -11,6 +11,7 @@ use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_read::{fields, labels};
+use metlog_reports::chart::Description;
 use metlog_reports::dashboard::Picked;
 use metlog_reports::report::Report;
 
@@ -46,12 +47,14 @@ pub(super) async fn apply(
 ) -> Result<Vec<String>, ViewError> {
     let mut badges = Vec::new();
     if let Some(typed) = request.get(NAME).filter(|typed| !typed.trim().is_empty()) {
-        badges.extend(narrow(request, typed, filled).await?.map(|why| format!("not filtered{why}")));
+        badges.extend(
+            narrow(request, typed, Description::search_key, filled).await?.map(|why| format!("not filtered{why}")),
+        );
     }
     for Picked { parameter, search } in picked {
         let why = match search {
             _ if report.parameters.iter().any(|own| own.name == parameter.name) => None,
-            Some(search) => narrow(request, search, filled).await?,
+            Some(search) => narrow(request, search, Description::picker_key, filled).await?,
             None => Some(String::new()),
         };
         badges.extend(why.map(|why| format!("not filtered by {}{why}", parameter.title)));
@@ -59,9 +62,15 @@ pub(super) async fn apply(
     Ok(badges)
 }
 
-/// Adds a search to a panel's query. If it does not suit the panel, returns the end of the badge, which may say why.
-async fn narrow(request: &RequestContext, typed: &str, filled: &mut Filled) -> Result<Option<String>, ViewError> {
-    let Some(chart) = filled.query.chart.as_ref().filter(|chart| chart.search_key().is_some()) else {
+/// Adds a search to the key of a panel's chart that `key_of` names. If it does not suit the panel, returns the end of the
+/// badge, which may say why.
+async fn narrow(
+    request: &RequestContext,
+    typed: &str,
+    key_of: fn(&Description) -> Option<&'static str>,
+    filled: &mut Filled,
+) -> Result<Option<String>, ViewError> {
+    let Some((chart, key)) = filled.query.chart.as_ref().and_then(|chart| Some((chart, key_of(chart)?))) else {
         return Ok(Some(String::new()));
     };
     // Translate the typed text into a filter with full field names. This fails if the panel's rows lack a field.
@@ -81,7 +90,7 @@ async fn narrow(request: &RequestContext, typed: &str, filled: &mut Filled) -> R
     {
         return Ok(Some(": metrics have no text".to_owned()));
     }
-    let Some(chart) = chart.narrowed(more) else {
+    let Some(chart) = chart.narrowed(key, more) else {
         return Ok(Some(": this chart takes no such condition".to_owned()));
     };
     filled.query.statement = chart.outline();
