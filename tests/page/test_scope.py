@@ -134,3 +134,15 @@ def test_typed_times_are_read_in_the_zone_in_which_times_are_shown(start):
     }
     found = [metlog.get(address("/messages", **search, zone=zone)).decode() for zone in ["Asia/Tokyo", "utc"]]
     assert ["noon" in page for page in found] == [True, False]
+
+
+def test_the_users_of_one_environment_lead_to_the_same_number(start):
+    metlog = start()
+    sent = [{"user": f"{place}{n}", "env": place} for place, users in [("live", 3), ("test", 20)] for n in range(users)]
+    metlog.send(metlog.metlog, [json.dumps({"type": "log", "logger": "cart", "fields": fields}) for fields in sent])
+    until("the messages", lambda: metlog.one("select count(*) from messages") == 23)
+
+    users = card(metlog, "/services?service=cart&environment=live", "unique-users-per-day")
+    behind = next(link for label, link in links(users) if label == "3")
+    numbers = re.findall(r"\b\d+\b", text(card(metlog, behind, "result")))
+    assert "3" in numbers and "23" not in numbers

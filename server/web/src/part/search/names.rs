@@ -7,6 +7,7 @@
 //! [`metlog_read::places`] has the rules. A name is resolved when it is typed, so that what is saved means the same in
 //! a chart, a file and an alert.
 use super::complete::{self, FIELDS_MAX, SAMPLE};
+use super::typed::in_zone;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Html, html};
@@ -57,7 +58,8 @@ pub(crate) struct Resolved {
 
 /// Resolves the keys that were typed into a form, against all rows of the chart's source in the time range.
 pub(crate) async fn resolve(request: &RequestContext, keys: &Keys) -> Resolved {
-    resolve_for(request, keys, &keys.only(&["kind", "of", "type", "name"])).await
+    let keys = keys.written_out(|search| in_zone(search, request.calendar()));
+    resolve_for(request, &keys, &keys.only(&["kind", "of", "type", "name"])).await
 }
 
 /// Like [`resolve`], for the keys in a URL. The searches there are already written out, and are left unchanged so that
@@ -109,7 +111,7 @@ pub(crate) async fn write_out_for(
         return missing_column(request, report, typed).await.map_or(Ok(typed.to_owned()), Err);
     }
 
-    let keys = chart.keys.only(&["kind", "of"]).with("filter", typed);
+    let keys = chart.keys.only(&["kind", "of"]).with("filter", &in_zone(typed, request.calendar()));
     let Resolved { keys, missing } = resolve_for(request, &keys, &chart.keys).await;
     missing.into_iter().next().map_or(Ok(keys.get("filter").unwrap_or_default().to_owned()), Err)
 }

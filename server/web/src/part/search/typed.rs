@@ -62,7 +62,7 @@ pub(crate) async fn write_out(request: Request, next: Next) -> Response {
 }
 
 /// Reads the times that a filter compares in the zone in which the page shows times, and writes them in UTC.
-fn in_zone(filter: &str, calendar: Calendar) -> String {
+pub(super) fn in_zone(filter: &str, calendar: Calendar) -> String {
     // The first alternative skips quoted text.
     let compared =
         regex!(r#""(?:\\"|[^"])*"|((?:^|[ (])(?:timestamp|received_at) ?[!<=>]+ ?)("\d{4}-[^"]*"|\d{4}-[^ ()]*)"#);

@@ -82,7 +82,10 @@ struct Tokens<'t> {
     stored: Vec<String>,
     /// The other names of times, such as the query's aliases.
     named: Vec<&'t str>,
+    /// The stored columns and the aliases that are no times.
+    others: Vec<String>,
     has_zones: bool,
+    reads_reports: bool,
 }
 
 impl<'t> Tokens<'t> {
@@ -90,21 +93,27 @@ impl<'t> Tokens<'t> {
     const REACH: usize = 200;
 
     fn new(all: Vec<&'t str>) -> Tokens<'t> {
-        let mut stored = Vec::new();
-        for schema in Table::ALL.map(Table::schema) {
-            let times = schema.fields().iter().filter(|it| matches!(it.data_type(), DataType::Timestamp(..)));
-            stored.extend(times.map(|field| field.name().clone()));
+        let (mut stored, mut others) = (Vec::new(), Vec::new());
+        for field in Table::ALL.map(Table::schema).iter().flat_map(|schema| schema.fields()) {
+            let names = if matches!(field.data_type(), DataType::Timestamp(..)) { &mut stored } else { &mut others };
+            names.push(field.name().clone());
         }
 
         let has_zones = all.iter().any(|token| OF_ZONES.contains(token));
-        // Charts, and so the tables of reports, call their column `time`.
-        let named = vec!["now", "time", "timestamptz", "to_timestamp", "from_unixtime"];
-        let mut tokens = Tokens { all, stored, named, has_zones };
+        let reads_reports = all.contains(&"reports");
+        let named = vec!["now", "timestamptz", "to_timestamp", "from_unixtime"];
+        let mut tokens = Tokens { all, stored, named, others, has_zones, reads_reports };
 
         for at in 0..tokens.all.len() {
             let alias = tokens.get(at + 1);
-            if tokens.all[at] == "as" && tokens.is_time(tokens.operand_before(at)) && !tokens.named.contains(&alias) {
+            if tokens.all[at] != "as" || tokens.named.contains(&alias) {
+                continue;
+            }
+
+            if tokens.is_time(tokens.operand_before(at)) {
                 tokens.named.push(alias);
+            } else if !tokens.is_other(alias) {
+                tokens.others.push(alias.to_owned());
             }
         }
         tokens.named.retain(|name| !OF_OTHER_TYPES.contains(name));
@@ -128,7 +137,20 @@ impl<'t> Tokens<'t> {
         self.stored.iter().any(|column| column == name)
     }
 
+    fn is_other(&self, name: &str) -> bool {
+        self.others.iter().any(|other| other == name)
+    }
+
     fn is_time(&self, operand: &[&str]) -> bool {
+        // The types of a report's columns are unknown here. One that is compared with a time is taken for one.
+        if let [name] | [_, ".", name] = operand
+            && self.reads_reports
+            && name.starts_with(char::is_alphabetic)
+            && !self.is_other(name)
+        {
+            return true;
+        }
+
         operand.iter().any(|token| self.is_stored(token) || self.named.contains(token))
             && !operand.iter().any(|token| OF_OTHER_TYPES.contains(token))
     }
@@ -205,6 +227,7 @@ mod tests {
             "where @ <= timestamp and timestamp in (@, @)",
             "select timestamp @, @::timestamp, cast(@ as timestamp)",
             "select date_trunc('hour', timestamp) as hour from messages group by 1 having hour = @",
+            "select * from reports.daily where day >= @",
             "select timestamp at time zone 'UTC' from messages where timestamp > @",
         ];
         for sql in times {
@@ -214,6 +237,7 @@ mod tests {
         let others = [
             "where fields['timestamp'] = @ and payload > @ and timestamp < now() and dt in (@)",
             "where timestamp at time zone 'Europe/Berlin' > @ or timestamp > timestamp @ at time zone 'UTC'",
+            "select * from (select fields['time'] as time from messages) where time = @",
             "select @ as label -- where timestamp > @",
             "where cast(timestamp as text) = @ or date_trunc('day', timestamp) = '2026-01-02'",
             "where timestamp > '2026-01-02 09:00:00+02:00'",

@@ -77,7 +77,7 @@ pub(crate) fn routes() -> Vec<Route> {
 async fn list(library: Library, request: RequestContext) -> Page {
     let mut page = request.page("Reports");
     let catalog = ReportCatalog::all(request.site.reports.as_deref(), &library).await;
-    let service = request.get("service").unwrap_or_default();
+    let [service, environment] = ["service", "environment"].map(|name| request.get(name).unwrap_or_default());
     page.now(html! {
         p.actions.top {
             (save::link(&request, "New report", &[]))
@@ -87,11 +87,14 @@ async fn list(library: Library, request: RequestContext) -> Page {
             }
         }
         @if !service.is_empty() { p.lead { "Reports with a service parameter are narrowed to " code { (visible(service)) } "." } }
+        @if !environment.is_empty() { p.banner {
+            "Only reports with an environment parameter are narrowed to " code { (visible(environment)) } ". The built-in ones cover all environments."
+        } }
         @if let Some(error) = &catalog.error { p.banner.bad role="alert" { "Saved reports are missing. " (visible(&error.to_string())) } }
         (broken(&request, &catalog.broken))
         ul.reports { @for report in catalog.reports.iter().filter(|report| !alert::is_rule(report)) {
             li.card {
-                h2 { a href=(request.link(&draft::path(Kind::Report, &report.name), &[("service", service)])) { (visible(&report.title)) } }
+                h2 { a href=(request.link(&draft::path(Kind::Report, &report.name), &[("service", service), ("environment", environment)])) { (visible(&report.title)) } }
                 p { (visible(&Details::in_general(&report.answers))) }
                 @if let Some(item) = &report.saved { p.note { (draft::saved_by(item)) } }
                 @else if let Some(file) = &report.file { p.note { "Custom: " code { (visible(file)) } } }

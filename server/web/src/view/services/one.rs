@@ -178,7 +178,7 @@ fn links(service: &Service) -> Html {
     html! {
         p.actions {
             @for (title, path) in VIEWS { a.button href=(request.link(path, &[])) { (title) } }
-            a.button href=(request.link("/reports", &[("service", &service.name)])) { "Reports" }
+            a.button href=(request.link("/reports", &[("service", &service.name), ("environment", service.environment.as_deref().unwrap_or_default())])) { "Reports" }
             @if request.rights.can_edit() { a.button href=(new_alert) { "New alert" } }
         }
         @if !request.rights.sees_logger(&service.name) {

@@ -66,11 +66,22 @@ pub(super) async fn card(service: Service, in_range: f64) -> Result<Html, ViewEr
     let with_user = service.search(Table::Messages, &term(&format!("fields.{field}"), Operator::Matches, ""));
     let behind =
         Links { bucket: DAY, all: link(request, &days, "/messages", &[("filter", &with_user)]), series: Vec::new() };
+
+    // The report knows no environments.
+    let in_fields = format!("fields.{field}");
+    let (path, counted) = match service.environment {
+        None => ("/reports/unique-users", vec![("service", service.name.as_str()), ("field", field)]),
+        Some(_) => (
+            "/messages/chart",
+            vec![("filter", with_user.as_str()), ("measure", "distinct"), ("field", &in_fields), ("show", "number")],
+        ),
+    };
+
     let rows = html! { @for (&day, &[users, messages]) in counts.iter().rev() {
         @let ranges = [pinned(day, end.min(shifted(day, 1))), pinned(shifted(day, -1), day)];
         @let is_whole = shifted(day, 1) <= end;
         @let previous = (is_whole && day > days.start).then(|| of_day(shifted(day, -1)));
-        @let links = ranges.each_ref().map(|range| link(request, range, "/reports/unique-users", &[("service", &service.name), ("field", field)]));
+        @let links = ranges.each_ref().map(|range| link(request, range, path, &counted));
         @let rows = ranges.each_ref().map(|range| link(request, range, "/messages", &[("filter", &with_user)]));
         tr {
             th.t scope="row" { (calendar.date(day)) @if !is_whole { span.note { " so far" } } }
