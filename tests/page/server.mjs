@@ -42,7 +42,7 @@ export class Server {
   }
 
   /** Starts it with these flags, and with more lines at the end of its configuration. */
-  static async startWith(binary, flags, settings, { hasReceivers = true, environment = {} } = {}) {
+  static async startWith(binary, flags, settings, { hasReceivers = true, hasFolder = true, environment = {} } = {}) {
     const server = new Server();
     server.environment = environment;
     server.binary = binary;
@@ -50,7 +50,9 @@ export class Server {
     server.reports = join(server.folder, "reports");
     mkdirSync(server.reports);
     const config = join(server.folder, "metlog.toml");
-    writeFileSync(config, `${LISTENER}[query]\ntime_max = "2m"\n[statsd]\nflush_interval = "1s"\n[sink.parquet]\nroll_after = "5s"\n[web]\nreports = "${server.reports}"\n`);
+    // The demo has its own folder of reports only where none is configured.
+    const web = hasFolder ? `[web]\nreports = "${server.reports}"\n` : "";
+    writeFileSync(config, `${LISTENER}[query]\ntime_max = "2m"\n[statsd]\nflush_interval = "1s"\n[sink.parquet]\nroll_after = "5s"\n${web}`);
     appendFileSync(config, (hasReceivers ? await server.startReceivers() : "") + settings);
     const any = "127.0.0.1:0";
     server.arguments = ["up", ...flags, "--config", config, "--data", join(server.folder, "data"), "--http", any, "--metlog", any, "--statsd", any];

@@ -111,7 +111,7 @@ async function walk(page, server, when) {
 export default async function tour(browser, shared) {
   const folder = mkdtempSync(join(tmpdir(), "metlog-clock-"));
   const clock = shiftedClock(folder);
-  const server = await Server.startWith(shared.binary, ["--demo"], "", { hasReceivers: false, environment: clock.environment });
+  const server = await Server.startWith(shared.binary, ["--demo"], "", { hasReceivers: false, hasFolder: false, environment: clock.environment });
   try {
     await server.until("the demo's alert fires", async () => (await (await fetch(`${server.base}/api/alerts`)).text()).includes("firing"));
     const page = await browser.open("/alerts", { base: server.base });
