@@ -91,10 +91,8 @@ impl Field {
     /// Returns the field as it is read under "By".
     #[must_use]
     pub fn for_groups(self) -> Field {
-        match (self.table, self.name.as_str()) {
-            (Table::Metrics, "host") => Field { place: Place::Sender, ..self },
-            _ => self.or_longer_keys(),
-        }
+        let is_sender = self.table == Table::Metrics && self.name == "host";
+        if is_sender { Field { place: Place::Sender, ..self } } else { self.or_longer_keys() }
     }
 
     /// Like [`Field::new`], for the rows of a search, which may [`extract`] the field from their text.
