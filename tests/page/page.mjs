@@ -13,7 +13,7 @@ import { Browser } from "./browser.mjs";
 import { Server } from "./server.mjs";
 
 /** The time limit of each view. */
-const VIEW_SECONDS = 300;
+const VIEW_SECONDS = 600;
 
 class OutOfTime extends Error {}
 

@@ -297,7 +297,7 @@ def test_spans_and_the_warnings_of_failed_requests_have_exceptions(start_metlog)
     assert found == [("TypeError", "5"), ("JedisConnectionException", "1"), ("TypeError", "1")]
     pages = [url for _, url in links(inbox(metlog)) if url.startswith("/exceptions/one")]
     examples = [[url for _, url in links(card(metlog, page, "example-traces"))] for page in pages]
-    assert examples == [[f"/traces/{number:016x}"] for number in [4, 1, 3]]
+    assert examples == [[f"/traces/{number:016x}?filter=service%3Dshop&as=service:shop"] for number in [4, 1, 3]]
     stack = card(metlog, pages[1], "stack-trace")
     assert [text(frame).split()[0] for frame in re.findall(r'<li class="own">(.*?)</li>', stack)] == [
         f"com.acme.Shop.{method}" for method in ["level", "show", "main"]
