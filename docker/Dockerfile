@@ -1,6 +1,6 @@
 # The images, built from source. From the root of the repository:
 #
-#     docker build -f docker/Dockerfile -t metlog:0.1.1 --build-arg METLOG_COMMIT="$(git log -1 --format='%H %cs')" .
+#     docker build -f docker/Dockerfile -t metlog:0.2.0 --build-arg METLOG_COMMIT="$(git log -1 --format='%H %cs')" .
 FROM docker.io/library/rust:1.100-bookworm AS source
 ENV CARGO_TARGET_DIR=/build CARGO_BUILD_BUILD_DIR=/build
 WORKDIR /src

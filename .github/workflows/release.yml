@@ -1,4 +1,4 @@
-# For a tag such as v0.1.1: builds the release and its image for x86-64 and Arm, tests the binaries for x86-64, and
+# For a tag such as v0.2.0: builds the release and its image for x86-64 and Arm, tests the binaries for x86-64, and
 # attaches the files to a draft, which a maintainer publishes.
 name: Release
 on:

@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>metlog</groupId>
   <artifactId>metlog-hive</artifactId>
-  <version>0.1.1</version>
+  <version>0.2.0</version>
   <description>sketch_merge and sketch_quantile for Hive and Spark</description>
   <licenses>
     <license><name>MIT</name></license>

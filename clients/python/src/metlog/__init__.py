@@ -26,7 +26,7 @@ from ._spans import Span, current_context
 from ._timer import Timer
 from .propagation import Context
 
-__version__ = "0.1.1"
+__version__ = "0.2.0"
 __all__ = [
     "Captured", "Client", "ConfigError", "Context", "Destination", "Message", "Outcome", "Span", "Stats", "Timer",
     "bind", "capture", "close", "count", "current_context", "decr", "default", "flush", "gauge", "gauge_delta",
