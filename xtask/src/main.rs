@@ -28,6 +28,7 @@ cargo xtask test --all [--binary FILE]       all stages of CI
 cargo xtask test [--binary FILE] STAGE…      those named
 cargo xtask test --again …                   even those that have passed with the same inputs
 cargo xtask test --keep-going …              even after a stage has failed
+cargo xtask test --within MINUTES …          skip the stages that cannot end in time, unless they always run
 cargo xtask test --full …                    also the stages that need root, a quiet machine or minutes, all optimised
 cargo xtask proven [--full] [--binary FILE] [STAGE…]
                                              each stage's recorded result and duration for the present files
@@ -122,7 +123,9 @@ fn dispatch(command: &str, words: impl Iterator<Item = String>) -> TaskResult {
     let optimised =
         |arguments: Arguments| arguments.binary_or(checks_binaries).map(|binary| Context { binary, arguments });
     match command {
-        "test" => suite::test(&parse(&["--again", "--all", "--binary", "--full", "--keep-going", "--since"])?),
+        "test" => {
+            suite::test(&parse(&["--again", "--all", "--binary", "--full", "--keep-going", "--since", "--within"])?)
+        }
         "stage" => suite::run_with_limit(&parse(&["--binary"])?),
         "proven" => suite::proven(&parse(&["--binary", "--full"])?),
         "setup" => {

@@ -48,7 +48,7 @@ pub(crate) enum Tier {
     Full,
 }
 
-/// When a stage runs. The stages of a lane start in the order of [`STAGES`].
+/// When a stage runs. Without a limit of time, the stages of a lane start in the order of [`STAGES`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lane {
     /// First, before anything is built.

@@ -1,5 +1,6 @@
 //! `cargo xtask test`: selects stages, installs their tools, and runs each unless it has passed with the same files
 //! and build.
+mod budget;
 mod build;
 mod change;
 mod limit;
@@ -12,6 +13,7 @@ use crate::paths::cache;
 use crate::stages::{Context, Lane, STAGES, Stage, Tier, subjects};
 use crate::workspace::{cargo_test, tree_hash};
 use crate::{TaskResult, tools};
+use budget::Budget;
 use build::Build;
 use change::Change;
 use record::{Record, Records, Verdict};
@@ -53,10 +55,10 @@ impl Job {
     }
 
     /// Runs the stage unless its tools could not be `installed`, and records the result.
-    fn run(&self, installed: &TaskResult) -> Result<Verdict, String> {
+    fn run(&self, installed: &TaskResult, budget: &Budget) -> Result<Verdict, String> {
         let name = self.stage.name;
         let start = Instant::now();
-        let result = installed.clone().and_then(|()| match (self.stage.obstacle)() {
+        let result = installed.clone().and_then(|()| match (self.stage.obstacle)().or_else(|| budget.refusal(name)) {
             Some(why) => {
                 eprintln!("stage {name} cannot run here: {why}");
                 Ok(Verdict::Skipped)
@@ -89,12 +91,14 @@ impl Job {
 /// The stages that failed or could not run, or a name that no stage has.
 pub(crate) fn test(arguments: &Arguments) -> TaskResult {
     let start = Instant::now();
+    let budget = Budget::new(arguments)?;
     let is_due = |job: &Job| arguments.has("--again") || !job.is_proven();
-    let (due, proven): (Vec<Job>, Vec<Job>) = called_for(arguments)?.into_iter().partition(is_due);
+    let (mut due, proven): (Vec<Job>, Vec<Job>) = called_for(arguments)?.into_iter().partition(is_due);
+    due.sort_by_key(|job| budget.rank(job.stage.name));
     for job in &proven {
         eprintln!("stage {}: passed before, with the same inputs", job.stage.name);
     }
-    let results = run_jobs(&due, arguments.has("--keep-going"))?;
+    let results = run_jobs(&due, &budget, arguments.has("--keep-going"))?;
     eprintln!("all stages took {} s", start.elapsed().as_secs());
     let count = |verdict: Verdict| results.iter().filter(|result| **result == Ok(verdict)).count();
     let passed = proven.len() + count(Verdict::Passed);
@@ -129,11 +133,11 @@ fn called_for(arguments: &Arguments) -> Result<Vec<Job>, String> {
 }
 
 /// Runs one lane after the other. A failed build ends the run, and so does a failed stage unless it `keeps_going`.
-fn run_jobs(jobs: &[Job], keeps_going: bool) -> Result<Vec<Result<Verdict, String>>, String> {
+fn run_jobs(jobs: &[Job], budget: &Budget, keeps_going: bool) -> Result<Vec<Result<Verdict, String>>, String> {
     let (checks, tests): (Vec<&Job>, Vec<&Job>) = jobs.iter().partition(|job| job.stage.lane == Lane::Static);
     let mut results = Vec::new();
     for check in checks {
-        results.push(check.run(&tools::install(check.stage.needs)));
+        results.push(check.run(&tools::install(check.stage.needs), budget));
         if !keeps_going && results.iter().any(Result::is_err) {
             return Ok(results);
         }
@@ -146,7 +150,7 @@ fn run_jobs(jobs: &[Job], keeps_going: bool) -> Result<Vec<Result<Verdict, Strin
     compiled?;
     for lane in [Lane::Lint, Lane::Source, Lane::System, Lane::Alone] {
         let selected = tests.iter().zip(&installed).filter(|(job, _)| job.stage.lane == lane);
-        let run_job = |(job, installed): (&&Job, &TaskResult)| job.run(installed);
+        let run_job = |(job, installed): (&&Job, &TaskResult)| job.run(installed, budget);
         if keeps_going {
             results.extend(in_parallel(lane.width(), selected, run_job));
             continue;
