@@ -437,7 +437,10 @@ fn check_addresses(
     }
     for all in [udp, tcp] {
         for (at, (key, address)) in all.iter().enumerate() {
-            if let Some((other, taken)) = all[..at].iter().find(|(_, before)| meets(before, address)) {
+            let is_in_the_way = |other: &str, taken: &SocketAddr| {
+                meets(taken, address) || covers(&all, key, address, taken) || covers(&all, other, taken, address)
+            };
+            if let Some((other, taken)) = all[..at].iter().find(|(other, taken)| is_in_the_way(other, taken)) {
                 document.conflict(&[key, other], format!("{key} ({address}) and {other} ({taken}) use the same port"));
             }
         }
@@ -447,6 +450,16 @@ fn check_addresses(
             document.conflict(&[key], format!("{other} uses the same path"));
         }
     }
+}
+
+/// True if `address` of `key` is `[::]`, and takes the port of the IPv4 address `other`. It leaves IPv4 alone if `all`
+/// has such an address for the same key.
+fn covers(all: &[(String, SocketAddr)], key: &str, address: &SocketAddr, other: &SocketAddr) -> bool {
+    let any_ipv4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port()));
+    address.is_ipv6()
+        && address.ip().is_unspecified()
+        && meets(&any_ipv4, other)
+        && !all.iter().any(|(of, own)| of == key && meets(&any_ipv4, own))
 }
 
 /// True if two listen addresses for the same protocol conflict. Port 0 always picks a free port.

@@ -357,6 +357,16 @@ fn values_that_do_not_go_together_are_named() {
 }
 
 #[test]
+fn the_wildcard_of_ipv6_takes_the_port_of_another_keys_ipv4_address() {
+    for (metlog, statsd) in [("[::]:9", "127.0.0.1:9"), ("0.0.0.0:9", "[::]:9")] {
+        let found = problems(&format!("[listener]\nmetlog = '{metlog}'\nstatsd = '{statsd}'\n"));
+        assert!(found.contains("use the same port"), "{found}");
+    }
+    config("[listener]\nmetlog = ['[::]:9', '0.0.0.0:9']\nstatsd = '[::]:10'\n");
+    config("[listener]\nmetlog = '[::1]:9'\nstatsd = '0.0.0.0:9'\n");
+}
+
+#[test]
 fn the_same_port_of_udp_and_tcp_and_port_0_are_free() {
     config("[listener]\nmetlog = \"127.0.0.1:5580\"\nstatsd = [\"127.0.0.1:0\", \"127.0.0.1:0\", \"[::1]:8125\"]\n");
 }
