@@ -77,7 +77,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Incidents(options) => commands::incidents::run(&options),
         Command::Status(options) => status::run(&options),
         Command::Health(options) => health::run(&options),
-        Command::Check(options) => check::run(Program::Metlog, &options, commands::check_rules::run),
+        Command::Check(options) => check::run(Program::Metlog, &options, commands::check::run),
         Command::Reload(options) => reload::run(&options),
         Command::Decode(options) => commands::decode::run(&options),
         Command::Recover(options) => recover::run(Program::Metlog, &options),

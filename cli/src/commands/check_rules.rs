@@ -25,7 +25,7 @@ use tokio::runtime::Runtime;
 ///
 /// # Errors
 /// Exit code 2 if a report or a rule cannot run, or a rule would miss its receivers.
-pub(crate) fn run(config: &Config) -> Result<String, Failure> {
+pub(super) fn run(config: &Config) -> Result<String, Failure> {
     let receivers = Vec::from_iter(config.alert.receivers.iter().map(|receiver| receiver.name.clone()));
     let (folder, rules) = listed(config).unzip();
     let rules = rules.unwrap_or_default();

@@ -1,7 +1,8 @@
 //! The commands of `metlog`. Most have a file or directory of their own name. `import` is in `open`, `listen` is in
 //! `up`, and `compact`, `delete` and `verify` are in `warehouse`. Most of the commands that `metlog-agent` also has are
 //! in the crate `metlog-daemon`.
-pub(crate) mod check_rules;
+pub(crate) mod check;
+mod check_rules;
 mod check_schedule;
 pub(crate) mod completions;
 pub(crate) mod ddl;

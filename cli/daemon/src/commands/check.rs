@@ -5,12 +5,13 @@ use crate::client::runtime;
 use crate::config::{self, Config, Program};
 use crate::failure::Failure;
 use crate::output::plural::counted;
-use crate::startup::{fleet, sinks};
+use crate::startup::{carbon, fleet, sinks};
 use metlog_compactor::Selection;
 use metlog_formats::Socket;
 use metlog_http::certificate::Validity;
 use metlog_listener::SERVERS;
 use metlog_listener::config::At;
+use metlog_listener::sampling::Sampling;
 use metlog_model::table::Table;
 use metlog_model::time::rfc3339;
 use metlog_net::Tls;
@@ -23,14 +24,16 @@ const NOT_CHECKED: &str = "Not checked: whether the addresses are free, and whet
 /// Validates the file, and prints a short summary and any warnings.
 ///
 /// With `--online`, also probes the sinks. With `--lines`, prints no summary, but what the configured rules make of
-/// those log lines. `check_rules` checks the alert rules, and returns their part of the summary.
+/// those log lines. `check_server` checks what only a server has, such as alert rules, and returns its part of the
+/// summary.
 ///
 /// # Errors
-/// Exit code 2 if the file is invalid. With `--online`, exit code 1 if a sink or a certificate is unusable.
+/// Exit code 2 if the file is invalid. With `--online`, exit code 1 if a sink, a certificate or the file of
+/// sampling strategies is unusable.
 pub fn run(
     program: Program,
     options: &CheckOptions,
-    check_rules: fn(&Config) -> Result<String, Failure>,
+    check_server: fn(&Config) -> Result<String, Failure>,
 ) -> Result<(), Failure> {
     let config = config::load_for(program, Some(&options.config), None, &AddressOptions::default())?;
     if let Some(lines) = &options.lines {
@@ -41,11 +44,11 @@ pub fn run(
     }
     metlog_sink::kafka::check_properties(&config.sinks.kafka)
         .map_err(|why| Failure::usage(format!("sink.kafka: {why}")))?;
-    let rules = check_rules(&config)?;
+    let of_server = check_server(&config)?;
     let mut files = crate::config::scrape::TargetFiles::default();
     files.read_new(&config.scrape);
     let (targets, problems) = files.targets(&config.scrape);
-    print(&format!("{}: fine\n{}{rules}", options.config.display(), summary(&config, targets.count())))?;
+    print(&format!("{}: fine\n{}{of_server}", options.config.display(), summary(&config, targets.count())))?;
     problems.iter().for_each(|warning| tracing::warn!("{warning}"));
     print(&older_rows_note(&config).unwrap_or_default())?;
     config.warn_of_unused();
@@ -55,14 +58,15 @@ pub fn run(
     // A problem with a file that a scrape job names is only a warning. This check may run on another host than the one
     // that the configuration is for, where the file does exist.
     config.scrape_file_problems().iter().for_each(|problem| tracing::warn!("{problem}"));
-    let certificates = certificates(&config);
-    certificates.iter().filter_map(Validity::warning).for_each(|warning| tracing::warn!("{warning}"));
-    let invalid = certificates.iter().filter_map(Validity::problem);
+
+    // That also holds for the files without which nothing starts, unless `--online` says that this is their host.
+    let mut unusable = certificate_problems(&config);
+    unusable.extend(Sampling::open(&config.listener.sampling, &config.listener.data).err());
     if options.online {
-        let tried = online(&config, invalid.collect());
+        let tried = online(&config, unusable);
         return print(&format!("{NOT_CHECKED}.\n")).and(tried);
     }
-    invalid.for_each(|problem| tracing::warn!("{problem}"));
+    unusable.iter().for_each(|problem| tracing::warn!("{problem}"));
     if let Some(url) = &config.sinks.parquet.url {
         sinks::report_ignored_credentials(url, &config.sinks.parquet.options);
     }
@@ -100,21 +104,36 @@ fn older_rows_note(config: &Config) -> Option<String> {
     })
 }
 
-/// Returns the validity of the configured certificates. Those that cannot be loaded on this host are skipped.
-fn certificates(config: &Config) -> Vec<Validity> {
+/// Says which certificates cannot be loaded, or are not valid now. Warns of those that expire soon.
+fn certificate_problems(config: &Config) -> Vec<String> {
     let of_fleet = config.fleet.as_ref().and_then(|fleet| fleet.certificate.as_ref());
     let loaded = [
         ("listener.tls", config.listener.tls.as_ref().map(|tls| Tls::load(&tls.certificate, &tls.key))),
         ("access.tls", config.access.tls.as_ref().map(|tls| Tls::load(&tls.certificate, &tls.key))),
         ("fleet.tls", of_fleet.map(|tls| Tls::load(&tls.certificate, &tls.key))),
     ];
-    loaded.into_iter().filter_map(|(table, tls)| Validity::new(table, &tls?.ok()?)).collect()
+
+    let mut problems = Vec::new();
+    for (table, tls) in loaded {
+        match tls {
+            Some(Ok(tls)) => {
+                let Some(validity) = Validity::new(table, &tls) else { continue };
+                if let Some(warning) = validity.warning() {
+                    tracing::warn!("{warning}");
+                }
+                problems.extend(validity.problem());
+            }
+            Some(Err(why)) => problems.push(format!("{table}: {why}")),
+            None => (),
+        }
+    }
+    problems
 }
 
 /// Probes each sink of the configured listener. If the listener forwards its rows to gateways, probes each of those
 /// too.
 ///
-/// Warns if other listeners write the same metric paths to carbon. Fails if a probe fails, or if `broken`, the list of
+/// Fails if a probe fails, if other listeners write the same metric paths to carbon, or if `broken`, the list of
 /// problems found earlier, is not empty.
 fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     let warehouse = sinks::open_warehouse_if_any(config)?;
@@ -151,16 +170,25 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
             Err(error) => broken.push(format!("sink.{name}: {error}")),
         }
     }
-    broken.extend(runtime.block_on(overwriting(config, &warehouse)));
+    broken.extend(runtime.block_on(problem_among_others(config, &warehouse)));
     if broken.is_empty() { Ok(()) } else { Err(Failure::failed(broken.join("; "))) }
 }
 
-/// Returns the problem if this listener would send the same metric paths to carbon as a running listener.
-async fn overwriting(config: &Config, warehouse: &Store) -> Option<String> {
+/// Returns the problem if this process could not call its fleet, or would send the same metric paths to carbon as a
+/// running listener of that fleet or of this host.
+async fn problem_among_others(config: &Config, warehouse: &Store) -> Option<String> {
+    let fleet = match fleet::open(config, warehouse, None) {
+        Ok(fleet) => fleet,
+        Err(failure) => return Some(failure.to_string()),
+    };
     let profile = fleet::profile(config);
     profile.carbon.as_ref()?;
-    let fleet = fleet::open(config, warehouse, None).ok()??;
-    let problem = fleet.predict_overwriting(&config.listener.name, profile).await?;
+
+    let in_fleet = match fleet {
+        Some(fleet) => fleet.predict_overwriting(&config.listener.name, profile).await,
+        None => None,
+    };
+    let problem = in_fleet.or(carbon::predict_refusal(config).await)?;
     Some(format!("sink.graphite: this listener {}", metlog_read::escape(&problem)))
 }
 
