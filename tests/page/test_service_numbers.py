@@ -10,7 +10,7 @@ import clock
 import pytest
 from metlog_process import all_stored, free_port, until
 from saved_reports import save
-from web_pages import card, chart, links, resource, row, send_otlp
+from web_pages import card, chart, links, resource, row, rows, send_otlp
 
 
 @pytest.fixture
@@ -253,3 +253,31 @@ def test_page_has_only_the_cards_with_data_and_leads_with_users(metlog):
     assert cards("app") == ["summary", "unique-users-per-day", "traffic", "error-messages"]
     assert cards("cron") == ["summary", "traffic", "error-messages"]
     assert cards("nobody") == ["summary"]
+
+
+def test_an_empty_id_is_no_user(metlog):
+    ids = [{"uid": "a"}, {"uid": "a"}, {"uid": "b"}, {"uid": ""}]
+    events = [{"type": "login", "logger": "app", "fields": fields} for fields in ids]
+    events += [{"type": "login", "logger": "web", "fields": {"user": "", "username": name}} for name in "cd"]
+    metlog.send(metlog.metlog, [json.dumps(event) for event in events])
+    until("the events", lambda: metlog.one("select count(*) from messages") == 6)
+
+    assert metlog.sql("select users, messages from reports.unique_users") == [{"users": 4, "messages": 5}]
+    of_app = "select users, messages from reports.unique_users(service => 'app', field => 'uid')"
+    assert metlog.sql(of_app) == [{"users": 2, "messages": 3}]
+    counts = dict(links(card(metlog, "/services?service=app", "unique-users-per-day")))
+    assert "2" in counts and len(rows(card(metlog, counts["3"], "rows"))) == 3
+
+
+@pytest.mark.parametrize("keys", ["kind=funnel&step=type%3Dvisit&step.2=type%3Dbuy", "kind=retention&first=type%3Dvisit"])
+def test_a_new_chart_names_the_user_field_of_its_events(metlog, keys):
+    events = [{"type": kind, "fields": {"user_id": user}} for kind in ("visit", "buy") for user in "ab"]
+    metlog.send(metlog.metlog, [json.dumps(event) for event in [*events, {"type": "ssh", "fields": {"user": "root"}}]])
+    until("the events", lambda: metlog.one("select count(*) from messages") == 5)
+
+    result = card(metlog, f"/messages/chart?{keys}", "result")
+    assert "<code>user_id</code>" in result
+    # What is saved from this page has the name too.
+    saving = [url for _, url in links(result) if url.startswith("/reports/-/new")]
+    assert saving and all("user=user_id" in url for url in saving)
+    assert "user_id" not in card(metlog, f"/messages/chart?{keys}&user=user", "result").partition("Did you mean")[0]

@@ -23,6 +23,7 @@ pub mod statement;
 pub mod tables;
 pub mod telling;
 pub mod unit;
+pub mod user;
 pub mod window;
 
 pub use metlog_incidents::version;

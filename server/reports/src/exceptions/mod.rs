@@ -13,7 +13,7 @@ mod rows;
 
 pub use found::{Exception, MESSAGE_TEXT, Run, add_history, add_oldest, find};
 pub use marks::{Decision, Mark, MarkError, add_marks, may_decide, set_mark};
-pub use rows::{Source, TRACE_KEYS, USER_KEYS};
+pub use rows::{Source, TRACE_KEYS};
 
 use crate::range::{Micros, Range, within};
 use crate::saved::Library;

@@ -1,6 +1,6 @@
 //! The SQL for the rows that report exceptions: error messages, the warnings of failed requests, and failed spans.
 use crate::range::{Micros, timestamp, within};
-use crate::version;
+use crate::{user, version};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::time::HOUR;
@@ -10,8 +10,6 @@ use std::ops::Range;
 
 /// The fields in which loggers put the ID of the current trace.
 pub const TRACE_KEYS: [&str; 5] = ["trace_id", "traceId", "traceid", "trace.id", "otel.trace_id"];
-/// The fields that identify a user, the likeliest first.
-pub const USER_KEYS: [&str; 8] = ["user", "user_id", "userid", "userId", "user.id", "enduser.id", "uid", "username"];
 /// The longest time between the start of a request and a warning that the request logs.
 const REQUEST_MAX: Micros = HOUR;
 /// The SQL condition for a message that reports a failure by itself. This includes warnings about uncaught exceptions,
@@ -60,8 +58,6 @@ pub(super) fn of_service(source: Source, service: &str) -> String {
 /// columns: `timestamp`, `service`, `environment`, `version`, `host`, `received_at`, `trace`, `user_name`, `is_error`,
 /// and the `payload` and `fields` that the SQL functions for exceptions take.
 pub(super) fn select(source: Source, condition: &str) -> String {
-    let user =
-        |map: &str| format!("coalesce({})", USER_KEYS.map(|key| format!("nullif({map}['{key}'], '')")).join(", "));
     match source {
         Source::Messages => format!(
             "select timestamp, received_at, {OF_MESSAGE} as service, {} as environment, {} as version, \
@@ -70,7 +66,7 @@ pub(super) fn select(source: Source, condition: &str) -> String {
             version::environment_of(Table::Messages),
             version::of_message(),
             version::first_of("fields", &TRACE_KEYS),
-            user("fields"),
+            user::sql("fields"),
             may_have_one_sql()
         ),
         Source::Spans => format!(
@@ -80,7 +76,7 @@ pub(super) fn select(source: Source, condition: &str) -> String {
              from spans where status = 'error' and {condition} and cardinality(events) > 0",
             version::ENVIRONMENT_OF_SPAN,
             version::OF_SPAN,
-            user("attributes")
+            user::sql("attributes")
         ),
     }
 }

@@ -12,7 +12,7 @@ use metlog_model::wire::Severity;
 use metlog_read::filter::Filter;
 use metlog_read::{exception, pattern, service};
 use metlog_reports::chart::Field;
-pub(crate) use metlog_reports::exceptions::{TRACE_KEYS, USER_KEYS};
+pub(crate) use metlog_reports::exceptions::TRACE_KEYS;
 use metlog_reports::telling;
 use sha2::{Digest, Sha256};
 

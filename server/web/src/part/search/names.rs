@@ -14,6 +14,7 @@ use maud::{Html, html};
 use metlog_read::filter::{Filter, typed};
 use metlog_read::{as_typed, places};
 use metlog_reports::chart::{Description, Field, Keys, Kind, MEASURE_KEYS, Metric, is_search, write_out};
+use metlog_reports::user::USER_KEYS;
 use metlog_reports::window::overlapping;
 use std::time::Duration;
 
@@ -74,7 +75,30 @@ pub(crate) async fn resolve_address(request: &RequestContext, keys: &Keys) -> Re
         resolve(request, &Keys::new(keys.pairs().filter(|(key, _)| !has_final_groups || *key != "by"))).await;
     let kept = keys.pairs().filter(|(key, _)| is_kept(key));
     let others = resolved.keys.pairs().filter(|(key, _)| !is_kept(key));
-    Resolved { keys: Keys::new(others.chain(kept)), missing: resolved.missing }
+    let keys = Keys::new(others.chain(kept));
+
+    let keys = match other_user_field(request, &keys).await {
+        Some(field) => keys.with("user", field),
+        None => keys,
+    };
+    Resolved { keys, missing: resolved.missing }
+}
+
+/// Returns the field that identifies the users of a funnel or of retention, if the chart names none and its first events
+/// lack `user`. The chart must then name that field, because a saved chart without one always means `user`.
+async fn other_user_field(request: &RequestContext, keys: &Keys) -> Option<&'static str> {
+    if !matches!(keys.kind(), "funnel" | "retention") || keys.get("user").is_some() || keys.report().is_some() {
+        return None;
+    }
+
+    let searches = ["filter", "step", "first"].into_iter().filter_map(|key| keys.get(key));
+    let search = Vec::from_iter(searches.map(|search| format!("({search})"))).join(" ");
+    let mut known = fields(request, &keys.only(&["of"]).with("filter", &search), Some(SAMPLE)).await?;
+    known.extend(metlog_read::extract::fields_in(keys.get("filter").unwrap_or_default()));
+
+    let table = keys.table();
+    let is_there = |name: &&str| places::of(table, name, &[]).iter().any(|place| known.contains(place));
+    USER_KEYS.into_iter().find(is_there).filter(|name| *name != "user")
 }
 
 /// Renders a warning for each field that a chart measures or groups by, and that none of its rows has.

@@ -6,7 +6,6 @@ use super::service::Service;
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series, Shape};
 use crate::part::measure::{Measure, Unit, link, pinned};
-use crate::part::messages::message::USER_KEYS;
 use crate::query::ViewError;
 use crate::text::visible;
 use maud::{Html, html};
@@ -14,6 +13,7 @@ use metlog_model::table::Table;
 use metlog_model::time::DAY;
 use metlog_read::filter::{Operator, term};
 use metlog_reports::calendar::DAY_SECONDS;
+use metlog_reports::user::USER_KEYS;
 use std::collections::BTreeMap;
 
 /// The fewest days shown, however short the time range.
@@ -63,7 +63,7 @@ pub(super) async fn card(service: Service, in_range: f64) -> Result<Html, ViewEr
     let series =
         vec![Series { name: "users".to_owned(), values: times.iter().map(|day| Some(of_day(*day)[0])).collect() }];
     let range = times.first().map(|first| (*first, shifted(midnight(end - 1), 1)));
-    let with_user = service.search(Table::Messages, &term(&format!("fields.{field}"), Operator::Matches, ""));
+    let with_user = service.search(Table::Messages, &term(&format!("fields.{field}"), Operator::Matches, "."));
     let behind =
         Links { bucket: DAY, all: link(request, &days, "/messages", &[("filter", &with_user)]), series: Vec::new() };
 

@@ -1,11 +1,10 @@
 //! Counts a service's users, and finds the field that identifies a user.
-use crate::part::messages::message::USER_KEYS;
 use crate::query::ViewError;
 use crate::view::services::service::{Service, filter};
-use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_reports::calendar::DAY_SECONDS;
 use metlog_reports::range::{Micros, Range};
+use metlog_reports::user::{self, USER_KEYS};
 use serde::Deserialize;
 
 /// How many of the newest messages are searched for one of these fields.
@@ -29,9 +28,9 @@ pub(super) async fn by_day(service: &Service, range: &Range, field: &str) -> Res
     let messages = messages(service, range)?;
     let sql = format!(
         "select day, count(id) as users, sum(n) as messages from (select {} as day, \
-           fields[{}] as id, count(*) as n from {messages} group by 1, 2) where id is not null group by 1",
+           {} as id, count(*) as n from {messages} group by 1, 2) where id is not null group by 1",
         service.request.calendar().bucket_sql(DAY_SECONDS, "timestamp"),
-        string(field)
+        user::in_field_sql("fields", field)
     );
     service.request.query(&sql).await?.parse()
 }
