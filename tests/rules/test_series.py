@@ -23,7 +23,7 @@ drop = true
 name = "users"
 table = "metrics"
 where = "name~views"
-remove = ["user"]
+remove = ["user", "env"]
 [[rules]]
 name = "probes"
 table = "metrics"
@@ -61,6 +61,7 @@ def test_random_statsd_lines_are_stored_as_if_their_sender_had_followed_the_rule
 
         if "views" in name:
             tags.pop("user", None)
+            tags.pop("env", None)
         if "noise" in name and "env" not in tags:
             filtered["noise"] += 1
         elif tags.get("page") == "health" or tags.get("user") == "bot":
@@ -107,6 +108,10 @@ def test_json_oslo_otlp_and_prometheus_follow_the_rules(start_metlog, tmp_path_f
     metrics = [otlp_points.metric("counter", f"otlp.{name}", [point]) for name, point in points]
     otlp_points.send(f"http://127.0.0.1:{otlp}/v1/metrics", *metrics)
     otlp_points.send(f"http://127.0.0.1:{otlp}/v1/metrics", metrics[2])
+    # A total cannot lose a tag, so only the series without it is stored. A constant field is no obstacle.
+    untagged = otlp_points.metric("counter", "otlp.views", [otlp_points.number(now, 1, now - 1)])
+    otlp_points.send(f"http://127.0.0.1:{otlp}/v1/metrics", untagged)
+    remote_write.write(http, remote_write.series("views", [(now, 1)]))
     # Dropped series take none of the room for three.
     noise = [remote_write.series("noise", [(now - 1, 1), (now, 1)], id=str(number)) for number in range(5)]
     remote_write.write(http, b"".join(noise))
@@ -114,14 +119,15 @@ def test_json_oslo_otlp_and_prometheus_follow_the_rules(start_metlog, tmp_path_f
 
     totals = "select name || ' ' || coalesce(tags['user'], '-') as series, sum(count) as n "
     totals += "from metrics where name not like 'statsd.%' group by 1"
-    expected = {"json.views -": 4, "oslo.views -": 2, "otlp.views ann": 1, "otlp.views bob": 1}
+    expected = {"json.views -": 4, "oslo.views -": 2, "otlp.views -": 1}
     until("the window closes", lambda: {row["series"]: row["n"] for row in metlog.sql(totals)} == expected)
     users = metlog.sql("select name, json_get_str(labels, 'user') as u from samples order by 2")
-    assert users == [{"name": "views", "u": "ann"}, {"name": "views", "u": "bob"}]
+    assert users == [{"name": "views", "u": None}]
     assert metlog.sql("select type, fields['user'] as u from messages") == [{"type": "new", "u": "ann"}]
     ledger = metlog.ledger()
-    assert (ledger["filtered_by_rule"], ledger["rejected"]) == ({"noise": 2 + 1 + 2 + 21, "probes": 5}, 0)
-    assert (metlog.folder / "metlog.log").read_text().count("the rule `users` removes no tag") == 1
+    assert (ledger["filtered_by_rule"], ledger["rejected"]) == ({"noise": 2 + 1 + 2 + 21, "probes": 5}, 4)
+    assert 'metlog_messages_rejected_total{reason="tag_not_removable"} 4' in metlog.get("/metrics").decode()
+    assert (metlog.folder / "metlog.log").read_text().count("the rule `users` rejects") == 1
 
     # A rule for `samples` is only for Prometheus's series.
     reload(metlog, new='[[rules]]\ntable = "samples"\nwhere = "name=late job!=shop"\ndrop = true\n')

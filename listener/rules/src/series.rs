@@ -1,5 +1,8 @@
 //! Applies the rules for metrics and samples to a series. The formats find the series in a datagram, and write what
 //! remains.
+//!
+//! A series of OTLP or Prometheus cannot lose a tag: running totals would coincide, and a total under other tags would be
+//! counted again from its start. A rule that would remove one of its tags therefore rejects the series.
 use super::actions::is_within;
 use super::rewriter::{Rewriter, Rewritten};
 use super::{Rule, Rules};
@@ -7,12 +10,15 @@ use metlog_filter::series::{self, SeriesFilter};
 use metlog_formats::series::{Edited, Editor, Fate, Origin, Series, SeriesRules};
 use std::sync::Once;
 
+/// The reason for rejecting a series that has a tag which it must lose, but cannot.
+const TAG_NOT_REMOVABLE: &str = "tag_not_removable";
+
 /// A rule for series, ready to be applied.
 #[derive(Debug)]
 pub(super) struct SeriesRule {
     filter: SeriesFilter,
     rule: Rule,
-    /// Lets the rule say once that it has met a series whose tags it cannot remove.
+    /// Lets the rule say once that it rejects series.
     warning: Once,
 }
 
@@ -24,20 +30,39 @@ impl SeriesRule {
 }
 
 impl Rules {
-    /// True if a rule drops the series of Prometheus with these labels, on the input with this key in `[listener]`.
+    /// True if a rule drops or rejects the series of Prometheus with these labels, on the input with this key in
+    /// `[listener]`.
     pub fn drops_labels(&self, input: Option<&str>, labels: &[(&str, &str)]) -> bool {
-        !self.series_rules.is_empty()
-            && matches!(self.editor(&self.constants(input, &[])).judge_labels(labels), Fate::Drop(_))
-    }
-
-    fn editor<'e>(&'e self, constants: &'e [(String, String)]) -> Editor<'e> {
-        Editor { rules: self, constants, json_tags: &self.json_tags }
+        if self.series_rules.is_empty() {
+            return false;
+        }
+        let constants = self.constants(input, &[]);
+        let rules = InputRules { rules: self, constants: &constants };
+        matches!(rules.editor().judge_labels(labels), Fate::Drop(_))
     }
 }
 
-impl SeriesRules for Rules {
+/// The rules for the series of one input.
+struct InputRules<'r> {
+    rules: &'r Rules,
+    constants: &'r [(String, String)],
+}
+
+impl InputRules<'_> {
+    fn editor(&self) -> Editor<'_> {
+        Editor { rules: self, constants: self.constants, json_tags: &self.rules.json_tags }
+    }
+
+    /// True for a tag that the listener adds after the rules. As a label, its key has underscores.
+    fn is_constant(&self, key: &str, value: &str) -> bool {
+        let is_key = |known: &str| known == key || known.replace(|c: char| !c.is_ascii_alphanumeric(), "_") == key;
+        self.constants.iter().any(|(known, constant)| constant.as_str() == value && is_key(known))
+    }
+}
+
+impl SeriesRules for InputRules<'_> {
     fn may_select(&self, name: &str) -> bool {
-        self.series_rules.iter().any(|rule| rule.filter.may_match(name))
+        self.rules.series_rules.iter().any(|rule| rule.filter.may_match(name))
     }
 
     fn judge(&self, Series { name, origin, mut tags }: Series<'_>) -> Fate {
@@ -47,7 +72,7 @@ impl SeriesRules for Rules {
         };
 
         let mut removed = Vec::new();
-        for (index, SeriesRule { filter, rule, warning }) in self.series_rules.iter().enumerate() {
+        for (index, SeriesRule { filter, rule, warning }) in self.rules.series_rules.iter().enumerate() {
             if !filter.matches(series::Series { name, kind, tags: &tags }) {
                 continue;
             }
@@ -58,14 +83,15 @@ impl SeriesRules for Rules {
             let is_named = |key: &str| rule.remove.iter().any(|outer| is_within(key, outer));
             if matches!(origin, Origin::Values(_)) {
                 removed.extend(tags.extract_if(.., |(key, _)| is_named(key)).map(|(key, _)| key.to_owned()));
-            } else if tags.iter().any(|(key, _)| is_named(key)) {
+            } else if tags.iter().any(|(key, value)| is_named(key) && !self.is_constant(key, value)) {
                 warning.call_once(|| {
                     tracing::warn!(
-                        "the rule `{}` removes no tag from {name:?}, because the totals of OTLP and Prometheus cannot be \
-                         merged: remove the tag in the sender, or drop the series",
+                        "the rule `{}` rejects {name:?}, because a series of OTLP or Prometheus cannot lose a tag: remove \
+                         the tag in the sender, or narrow the rule",
                         rule.name
                     );
                 });
+                return Fate::Drop(index);
             }
         }
         if removed.is_empty() { Fate::Keep } else { Fate::Remove(removed) }
@@ -80,9 +106,15 @@ impl Rewriter<'_> {
             return None;
         }
 
-        let Edited { rest, dropped } = rules.editor(self.constants).edit(code, datagram)?;
+        let of_input = InputRules { rules, constants: self.constants };
+        let Edited { mut rest, dropped } = of_input.editor().edit(code, datagram)?;
         for (index, values) in dropped {
-            self.count_dropped(&rules.series_rules[index].rule, values);
+            let rule = &rules.series_rules[index].rule;
+            if rule.drops {
+                self.count_dropped(rule, values);
+            } else {
+                rest.rejected.push((TAG_NOT_REMOVABLE, values));
+            }
         }
         Some(rest.into())
     }
