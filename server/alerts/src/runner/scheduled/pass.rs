@@ -111,15 +111,16 @@ impl Warehouse {
         }
     }
 
-    /// Computes a period, and keeps it if `keeps` is set. `writer` is opened at the first such call.
-    pub(super) async fn compute(
+    /// Computes a period, and keeps it if `keeps` is set. `writer` is opened at the first such call. Returns the result,
+    /// and how keeping it went.
+    pub(super) async fn compute<'j>(
         &self,
         host: &dyn Host,
-        job: &Job,
+        job: &'j Job,
         period: Period,
         keeps: bool,
         writer: &mut Option<Writer>,
-    ) -> Result<Computation, Failure> {
+    ) -> Result<(Computation<'j>, Result<(), Failure>), Failure> {
         if let Some(terms) = job.terms.as_ref().filter(|_| keeps && writer.is_none()) {
             *writer = Some(self.kept.writer(&job.report.name, terms.clone()).await?);
         }
@@ -134,33 +135,28 @@ impl Warehouse {
         match kept {
             // The rows may be among those that were erased, so they must not be sent either.
             Err(error @ metlog_kept::Error::Erased) => Err(error.into()),
-            kept => Ok(Computation { rows, kept: kept.map(drop).map_err(Failure::from), has_erased_rows }),
+            kept => Ok((Computation { job, period, rows, has_erased_rows }, kept.map(drop).map_err(Failure::from))),
         }
     }
 }
 
 /// A complete result, which can be sent even if it could not be kept.
-pub(super) struct Computation {
+pub(super) struct Computation<'j> {
+    job: &'j Job,
+    period: Period,
     pub rows: Batches,
-    pub kept: Result<(), Failure>,
     /// True if some of the rows were erased from the kept table, but not from its source.
     has_erased_rows: bool,
 }
 
-impl Computation {
+impl Computation<'_> {
     /// Sends the result, unless that would disclose erased rows. `requested` is as in [`Sending`].
-    pub(super) async fn send(
-        &self,
-        host: &dyn Host,
-        receiver: &str,
-        (job, period): (&Job, Period),
-        requested: Option<Micros>,
-    ) -> Result<(), Failure> {
+    pub(super) async fn send(&self, host: &dyn Host, receiver: &str, requested: Option<Micros>) -> Result<(), Failure> {
         if self.has_erased_rows {
             let why = "the result is not sent: erase from its source too the rows that were erased from the kept table";
             return Err(Failure::new(Remedy::Nothing, why));
         }
-        host.send(receiver, Sending { job, period, rows: &self.rows, requested }).await
+        host.send(receiver, Sending { job: self.job, period: self.period, rows: &self.rows, requested }).await
     }
 }
 
@@ -242,10 +238,7 @@ impl Pass<'_> {
             Err(failure) => Err(failure),
         };
         let (result, outcome) = match computed {
-            Ok(result) => {
-                let kept = result.kept.clone();
-                (Some(result), kept)
-            }
+            Ok((result, kept)) => (Some(result), kept),
             Err(failure) => (None, Err(failure)),
         };
         let is_over = outcome.err().is_none_or(|failure| self.note(place, failure));
@@ -282,10 +275,9 @@ impl Pass<'_> {
         Ok(())
     }
 
-    async fn send(&mut self, place: usize, result: &Computation) -> Result<(), Stop> {
-        let period = self.shared.progress.owed[place].period();
+    async fn send(&mut self, place: usize, result: &Computation<'_>) -> Result<(), Stop> {
         for name in self.waiting_receivers(place) {
-            let outcome = result.send(self.host, &name, (self.job, period), None).await;
+            let outcome = result.send(self.host, &name, None).await;
             if outcome.err().is_none_or(|failure| self.note(place, failure)) {
                 self.shared.progress.owed[place].sent.insert(name);
                 self.commit(true).await?;

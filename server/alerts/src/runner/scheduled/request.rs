@@ -181,16 +181,16 @@ impl Server<'_> {
             PeriodRun { period: job.schedule.label(period.start), from: iso(period.start), ..PeriodRun::default() };
         let now = self.now();
         let keeps = job.keeps(period.end, now);
-        let result = match self.scheduler.warehouse.compute(self, job, period, keeps, writer).await {
-            Ok(result) => result,
+        let (result, kept) = match self.scheduler.warehouse.compute(self, job, period, keeps, writer).await {
+            Ok(computed) => computed,
             Err(failure) => return (run, vec![failure]),
         };
         run.rows = Some(result.rows.rows() as u64);
-        run.table = (keeps && result.kept.is_ok()).then(|| format!("kept.{}", table_name(&job.report.name)));
+        run.table = (keeps && kept.is_ok()).then(|| format!("kept.{}", table_name(&job.report.name)));
 
-        let mut failures = Vec::from_iter(result.kept.clone().err());
+        let mut failures = Vec::from_iter(kept.err());
         for name in if sends { self.receivers(job) } else { Vec::new() } {
-            match result.send(self, &name, (job, period), Some(now)).await {
+            match result.send(self, &name, Some(now)).await {
                 Ok(()) => run.sent.push(name),
                 Err(failure) => failures.push(failure),
             }
