@@ -279,9 +279,7 @@ impl Listener {
 
     /// True once a datagram without a sequence number has arrived, whose sender's losses would go unseen.
     pub fn has_unnumbered_senders(&self) -> bool {
-        let counters = &self.inner.pipeline.counters;
-        let flags = [&counters.has_unnumbered_senders, &counters.has_unnumbered_on_inherited];
-        flags.iter().any(|flag| flag.load(std::sync::atomic::Ordering::Relaxed))
+        self.inner.pipeline.counters.has_unnumbered(pipeline::Unnumbered::AtInherited)
     }
 
     /// The sinks that have not received everything that is sealed.

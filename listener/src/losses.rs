@@ -6,7 +6,7 @@
 use crate::clock;
 use crate::intake::remote_write::ActiveSeries;
 use crate::ledger::Ledger;
-use crate::pipeline::{Pipeline, Rejection};
+use crate::pipeline::{Pipeline, Rejection, Unnumbered};
 use metlog_model::losses::{Kind, Run, is_recent};
 use metlog_model::time::MINUTE;
 use metlog_runtime::atomic_file;
@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// How often the ledger is looked at while nobody asks for it.
@@ -117,7 +116,7 @@ impl Losses {
         let mut seen = self.seen.lock();
         let mut ledger = self.pipeline.ledger();
         let now = clock::wall();
-        seen.record.has_unnumbered_senders = self.pipeline.counters.has_unnumbered_senders.load(Ordering::Relaxed);
+        seen.record.has_unnumbered_senders = self.pipeline.counters.has_unnumbered(Unnumbered::AtOwn);
         for kind in Kind::ALL {
             let total = if kind == Kind::Restarts { self.restarts } else { kind.total(&ledger) };
             if total == 0 {

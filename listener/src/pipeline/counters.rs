@@ -8,10 +8,21 @@ use crate::ledger::Totals;
 use crate::senders::News;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 /// How long a loss counts as recent, in µs.
 const RECENT_MICROS: i64 = 10_000_000;
+
+/// Where datagrams without a sequence number have arrived, whose senders' losses would go unseen. A later value hides
+/// more losses.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Unnumbered {
+    Nowhere,
+    /// At a socket that outlasts this process.
+    AtInherited,
+    /// At a socket that closes with this process, so that a restart loses some.
+    AtOwn,
+}
 
 /// The pipeline's counts. They change only while the pipeline's gate (see `lock`) is held, so that a snapshot for the
 /// ledger is consistent.
@@ -24,10 +35,8 @@ pub(crate) struct Counters {
     news: Mutex<News>,
     /// True if there is such news. Cleared only under the journal's lock.
     has_news: AtomicBool,
-    /// True once a datagram without a sequence number has arrived at a socket that closes with this process.
-    pub has_unnumbered_senders: AtomicBool,
-    /// The same for a socket that outlasts this process.
-    pub has_unnumbered_on_inherited: AtomicBool,
+    /// The highest [`Unnumbered`] so far.
+    unnumbered: AtomicU8,
     pub(super) rejects: Rejects,
     pub rejections: Rejections,
     kernel: Mutex<KernelDrops>,
@@ -59,14 +68,23 @@ impl Counters {
             unjournaled: Ranked::new(Rank::Unjournaled, Totals::default()),
             news: Mutex::default(),
             has_news: AtomicBool::new(false),
-            has_unnumbered_senders: AtomicBool::new(false),
-            has_unnumbered_on_inherited: AtomicBool::new(false),
+            unnumbered: AtomicU8::new(Unnumbered::Nowhere as u8),
             rejects: Rejects::default(),
             rejections: Rejections::default(),
             kernel: Mutex::default(),
             activity: Activity::default(),
             clock,
         }
+    }
+
+    /// True if unnumbered datagrams have arrived there, or where they hide more losses.
+    pub(crate) fn has_unnumbered(&self, place: Unnumbered) -> bool {
+        self.unnumbered.load(Ordering::Relaxed) >= place as u8
+    }
+
+    /// Notes that an unnumbered datagram has arrived.
+    pub(crate) fn note_unnumbered(&self, place: Unnumbered) {
+        self.unnumbered.fetch_max(place as u8, Ordering::Relaxed);
     }
 
     /// Adds `refused` to `counted`, and the sum to the totals. `refused` counts input that is in no journal record, so

@@ -59,6 +59,7 @@ use crate::recovery::Recovered;
 use active::Active;
 use background::Background;
 use counters::Counters;
+pub(crate) use counters::Unnumbered;
 use memory::Memory;
 use seal::Sealer;
 use std::sync::Arc;

@@ -3,10 +3,10 @@
 use super::Ingest;
 use crate::journal::record::{Builder, Record, code};
 use crate::ledger::{Totals, Unrecorded};
+use crate::pipeline::Unnumbered;
 use crate::senders::News;
 use metlog_formats::{jaeger, metlog_json};
 use metlog_model::wire::v1::{Datagram, MAGIC};
-use std::sync::atomic::Ordering;
 
 /// True if the datagrams of this format may have sequence numbers.
 fn may_be_numbered(code: u8) -> bool {
@@ -52,12 +52,11 @@ impl Ingest {
         is_inherited: bool,
         mut datagrams: impl Iterator<Item = &'d [u8]>,
     ) {
-        let counters = &self.counters;
-        let flag = if is_inherited { &counters.has_unnumbered_on_inherited } else { &counters.has_unnumbered_senders };
+        let here = if is_inherited { Unnumbered::AtInherited } else { Unnumbered::AtOwn };
         // The first byte is that of fragments too.
         let is_unnumbered = |datagram: &[u8]| code != jaeger::CODE && datagram.first() != MAGIC.first();
-        if !flag.load(Ordering::Relaxed) && datagrams.any(is_unnumbered) {
-            flag.store(true, Ordering::Relaxed);
+        if !self.counters.has_unnumbered(here) && datagrams.any(is_unnumbered) {
+            self.counters.note_unnumbered(here);
         }
     }
 
