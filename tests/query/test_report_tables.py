@@ -215,6 +215,21 @@ def test_a_reader_keeps_their_permissions(shop):
     assert "accounts.toml" not in shop.get(ROOT, "/reports").text
 
 
+def test_a_reader_is_listed_the_tables_that_they_may_read(shop):
+    form = {"action": "save", "title": "Listed", "sql": "select 1 as n"}
+    saved = shop.post(bearer("shop"), "/reports/-/new", form).headers["location"].split("?")[0].split("/")[-1]
+
+    def listed(user):
+        return {row["table_name"] for row in shop.rows("show tables", user) if row["table_schema"] == "reports"}
+
+    of_shop = {"accounts", saved}
+    for_all = {"purchases", "by-plan", "testers", "unique-users"}
+    assert listed(ROOT) >= listed(bearer("shop")) >= for_all | of_shop
+    assert listed(bearer("games")) >= for_all and not listed(bearer("games")) & of_shop
+    # A report that needs a time range does not fail the list of columns.
+    assert shop.rows("select 1 from information_schema.columns where table_name = 'messages'")
+
+
 def test_a_mistake_names_its_file_and_fails_only_the_queries_that_use_it(shop):
     shop.report("hen", "select * from reports.egg")
     shop.report("egg", "select 1\nfrom reports.hen")

@@ -264,6 +264,10 @@ def test_saved_report_runs_as_its_owner_and_a_file_for_its_logger(start_metlog, 
     until("both are kept", lambda: kept(metlog, table) and kept(metlog))
     assert [kept(metlog, table, user) for user in ("ann", "bob")] == [{"2026-12-01": 5}, None]
     assert [kept(metlog, user=user) for user in ("fay", "ann")] == [{"2026-12-01": 65}, None]
+    for user, tables in [("root", {table, "revenue"}), ("ann", {table}), ("fay", {"revenue"}), ("bob", set())]:
+        for query in ["show tables", "select * from information_schema.columns where column_name = 'cents'"]:
+            listed = request(metlog, "/api/sql", user, json={"query": query}).json()
+            assert {row["table_name"] for row in listed if row["table_schema"] == "kept"} == tables, (user, query)
     until("its owner sees the state", lambda: "Last run: 2026-12, 1 row" in request(metlog, path, "ann").text)
     assert "No state is shown" in request(metlog, "/reports/revenue", "ann").text
 

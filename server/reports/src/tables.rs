@@ -107,12 +107,32 @@ impl ReportTables {
         let of_folder = catalog.broken.iter().find(|broken| Path::new(&broken.file) == folder);
         let note = of_folder.map(|broken| format!("; web.reports: {}", listed(&broken.problems))).unwrap_or_default();
 
+        no_report(name, &catalog, self.csv_names(reader).await.unwrap_or_default(), &note)
+    }
+
+    /// Returns the names of the reports and CSV files that `reader` may read, in order.
+    async fn all_names(&self, reader: &Permissions) -> Result<Vec<String>, Error> {
+        let library = self.library.for_reader(reader);
+        let catalog = ReportCatalog::all(self.folder.as_deref(), &library).await;
+        if let Some(error) = &catalog.error {
+            return Err(Error::new(ErrorKind::Storage, format!("the reports cannot be listed. {error}")));
+        }
+
+        let mut names = self.csv_names(reader).await?;
+        names.extend(catalog.reports.into_iter().map(|report| report.name));
+        names.sort();
+        names.dedup();
+        Ok(names)
+    }
+
+    async fn csv_names(&self, reader: &Permissions) -> Result<Vec<String>, Error> {
+        let Some(folder) = self.folder.clone() else { return Ok(Vec::new()) };
         let reader = reader.clone();
         let readable = move || {
             let files = CsvFile::all_in(&folder).into_iter().filter(|file| file.is_for(&reader) == Ok(true));
             Vec::from_iter(files.map(|file| file.name()))
         };
-        no_report(name, &catalog, blocking(readable).await.unwrap_or_default(), &note)
+        blocking(readable).await
     }
 }
 
@@ -124,6 +144,10 @@ impl ReportSource for ReportTables {
         reader: &'a Permissions,
     ) -> BoxFuture<'a, Result<ReportTable, Error>> {
         self.table(call, now, reader).boxed()
+    }
+
+    fn names<'a>(&'a self, reader: &'a Permissions) -> BoxFuture<'a, Result<Vec<String>, Error>> {
+        self.all_names(reader).boxed()
     }
 }
 

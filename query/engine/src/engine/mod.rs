@@ -8,6 +8,7 @@ pub(crate) mod condition;
 pub(crate) mod evaluator;
 mod fallback;
 mod lent;
+mod listing;
 mod placement;
 pub(crate) mod reports;
 pub(crate) mod result;

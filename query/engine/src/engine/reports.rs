@@ -26,6 +26,9 @@ pub trait ReportSource: Send + Sync {
         now: i64,
         reader: &'a Permissions,
     ) -> BoxFuture<'a, Result<ReportTable, Error>>;
+
+    /// Returns the names that `reader` may read.
+    fn names<'a>(&'a self, reader: &'a Permissions) -> BoxFuture<'a, Result<Vec<String>, Error>>;
 }
 
 /// The definition of a table in the schema `reports`.

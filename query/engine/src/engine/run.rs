@@ -17,7 +17,7 @@
 use super::fallback::Fallback;
 use super::reports::{Definitions, QueryReports};
 use super::result::{Bounds, CurrentPlan, ResultRows};
-use super::{Engine, RESTARTS_MAX, Statement, placement};
+use super::{Engine, RESTARTS_MAX, Statement, listing, placement};
 use crate::error::message::root_of;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::memory::batches::BatchSize;
@@ -286,6 +286,7 @@ impl Run {
         let deadline = self.until.into_std();
         let reports = QueryReports { engine, permissions, gaps: &self.gaps, deadline, definitions: &self.reports };
         let logical = iox::plan(&mut state, sql, &reports, engine.is_for_influxdb).await?;
+        listing::complete(engine, &state, sql, sources).await?;
         let logical = match engine.as_of {
             Some(as_of) => as_of.apply(logical)?,
             None => logical,

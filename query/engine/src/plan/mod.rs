@@ -22,7 +22,7 @@ pub(crate) mod orderings;
 pub(crate) mod passes;
 pub(crate) mod plan_cache;
 pub(crate) mod prepare;
-mod report_calls;
+pub(crate) mod report_calls;
 pub(crate) mod reports;
 pub(crate) mod rollups;
 pub(crate) mod rules;

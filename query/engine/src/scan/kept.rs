@@ -59,6 +59,15 @@ impl KeptTables {
         Ok(view)
     }
 
+    /// Opens the tables that the user may read, so that they are listed. A damaged one fails only the queries that use it.
+    pub(crate) async fn open_all(&self) -> Result<(), Error> {
+        let names = self.kept.names().await.map_err(|error| storage_error(&error))?;
+        for name in names {
+            _ = self.open(&name).await;
+        }
+        Ok(())
+    }
+
     async fn no_table(&self, name: &str) -> Error {
         let mut visible = Vec::new();
         for other in self.kept.names().await.unwrap_or_default() {
@@ -89,9 +98,9 @@ fn may_read(permissions: &Permissions, readers: &Readers) -> bool {
 
 #[async_trait]
 impl SchemaProvider for KeptTables {
-    /// Only the store knows the names, and this method cannot wait for it.
+    /// Only the store knows the names, and this method cannot wait for it: see [`KeptTables::open_all`].
     fn table_names(&self) -> Vec<String> {
-        Vec::new()
+        self.opened.lock().keys().cloned().collect()
     }
 
     fn table_exist(&self, name: &str) -> bool {

@@ -352,6 +352,10 @@ impl Exchange {
             let reply = reports::reply(self.pool.reports.get().map(Arc::as_ref), frame.value()?, &self.permissions);
             return Ok(timeout_at(self.until, reply).await.map_err(io::Error::from)??);
         }
+        if frame.kind == FrameKind::ReportNames {
+            let reply = reports::names_reply(self.pool.reports.get().map(Arc::as_ref), &self.permissions);
+            return Ok(timeout_at(self.until, reply).await.map_err(io::Error::from)??);
+        }
         let hot = self.pool.hot.clone().ok_or_else(|| missing("listener"))?;
         match frame.kind {
             FrameKind::Take => {

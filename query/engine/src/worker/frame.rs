@@ -68,6 +68,8 @@ pub(crate) enum FrameKind {
     /// Worker: ask for the definition of a table in the schema `reports`; the reply is written by
     /// [`super::reports::reply`].
     Report = 31,
+    /// Worker: ask for the names in the schema `reports`; the reply is written by [`super::reports::names_reply`].
+    ReportNames = 32,
 }
 
 /// One message on the channel. A reply has the `id` of the request.

@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use std::io;
 
 type Answer = Result<ReportTable, Failed>;
+type Names = Result<Vec<String>, Failed>;
 
 /// Returns the server's reply to a worker's request.
 pub(super) async fn reply(
@@ -36,6 +37,19 @@ pub(super) async fn reply(
     Ok(payload)
 }
 
+/// Returns the server's reply to a worker's request for the names of the tables.
+pub(super) async fn names_reply(source: Option<&dyn ReportSource>, reader: &Permissions) -> io::Result<Vec<u8>> {
+    let names: Names = match source {
+        Some(source) => source.names(reader).await.map_err(|error| Failed::new(error, true)),
+        None => Ok(Vec::new()),
+    };
+    Ok(serde_json::to_vec(&names)?)
+}
+
+fn failed(error: &dyn std::fmt::Display) -> Error {
+    Error::new(ErrorKind::Storage, format!("reports: {error}"))
+}
+
 impl ReportSource for Channel {
     fn define<'a>(
         &'a self,
@@ -44,7 +58,6 @@ impl ReportSource for Channel {
         _: &'a Permissions,
     ) -> BoxFuture<'a, Result<ReportTable, Error>> {
         async move {
-            let failed = |error: &dyn std::fmt::Display| Error::new(ErrorKind::Storage, format!("reports: {error}"));
             let mut payload = self.request(FrameKind::Report, &(call, now)).await.map_err(|error| failed(&error))?;
             let line = payload.split_off(memchr::memrchr(b'\n', &payload).unwrap_or_default());
             let answer: Answer = serde_json::from_slice(&line).map_err(|error| failed(&error))?;
@@ -54,6 +67,15 @@ impl ReportSource for Channel {
                 *bytes = payload;
             }
             Ok(table)
+        }
+        .boxed()
+    }
+
+    fn names<'a>(&'a self, _: &'a Permissions) -> BoxFuture<'a, Result<Vec<String>, Error>> {
+        async move {
+            let payload = self.request(FrameKind::ReportNames, &()).await.map_err(|error| failed(&error))?;
+            let names: Names = serde_json::from_slice(&payload).map_err(|error| failed(&error))?;
+            names.map_err(Failed::error)
         }
         .boxed()
     }
