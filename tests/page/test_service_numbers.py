@@ -269,7 +269,9 @@ def test_an_empty_id_is_no_user(metlog):
     assert "2" in counts and len(rows(card(metlog, counts["3"], "rows"))) == 3
 
 
-@pytest.mark.parametrize("keys", ["kind=funnel&step=type%3Dvisit&step.2=type%3Dbuy", "kind=retention&first=type%3Dvisit"])
+@pytest.mark.parametrize(
+    "keys", ["kind=funnel&step=type%3Dvisit&step.2=type%3Dbuy", "kind=retention&first=type%3Dvisit"]
+)
 def test_a_new_chart_names_the_user_field_of_its_events(metlog, keys):
     events = [{"type": kind, "fields": {"user_id": user}} for kind in ("visit", "buy") for user in "ab"]
     metlog.send(metlog.metlog, [json.dumps(event) for event in [*events, {"type": "ssh", "fields": {"user": "root"}}]])
