@@ -168,6 +168,30 @@ def test_tasks_inherit_a_scope_and_bind_only_for_themselves(sent):
     assert fields(sent) == expected | {"parent": {"batch": "7", "late": "true"}}
 
 
+@pytest.mark.parametrize("pool", ["asyncio", "anyio"])
+def test_worker_threads_of_one_request_keep_their_fields_apart(sent, pool):
+    import anyio.to_thread
+
+    in_thread = asyncio.to_thread if pool == "asyncio" else anyio.to_thread.run_sync
+    both_bound = threading.Barrier(2)
+
+    def job(name):
+        metlog.bind(user=name)
+        metlog.bind(shop=1)
+        both_bound.wait(60)
+        metlog.send(("a",), name)
+
+    async def app(*_):
+        await asyncio.gather(in_thread(job, "ann"), in_thread(job, "bob"))
+        metlog.bind(user=None)
+        metlog.send(("a",), "request")
+
+    request = {"type": "http", "method": "GET", "path": "/", "headers": []}
+    asyncio.run(metlog.asgi.Middleware(app)(request, None, None))
+    expected = {name: {"user": name, "shop": "1"} for name in ("ann", "bob")}
+    assert fields(sent) == expected | {"request": {"shop": "1"} if pool == "anyio" else {}}
+
+
 def check_requests(port, sent, places):
     """Two rounds over the same connections. In the first, every other request logs a user in."""
 

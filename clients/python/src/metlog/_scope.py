@@ -1,16 +1,17 @@
 """Fields that messages share: those of the process, and those of a *scope*, which is a block, job or request.
 
 The current scope is a value in ``contextvars``, which ``bind`` replaces, so that no other task sees the change. The
-one exception is an ASGI request's worker thread. Frameworks run a synchronous dependency there, in a copy of the
-request's context, so ``bind`` changes the value that the thread shares with the task that awaits it.
+one exception is AnyIO's worker thread in an ASGI request. FastAPI runs a synchronous dependency there, in a copy of the
+request's context, so ``bind`` also changes the value that the thread has got from the task that awaits it.
 """
 
 from __future__ import annotations
 
 import contextvars
+import threading
 from typing import Any, Dict, List, Mapping, Optional, Tuple
 
-from . import _native, _values
+from . import _values
 from ._stderr import complain, warn_once
 
 Pairs = List[Tuple[str, str]]
@@ -19,24 +20,25 @@ Shared = Dict[str, Pairs]
 
 #: False until a scope has had a field. So long, no call looks for a scope.
 is_used = False
-_thread_id = _native.original("_thread", "get_ident")
 
 
 class _Frame:
     """A scope's fields, including those of the scopes around it."""
 
-    __slots__ = ("fields", "loop_thread", "opener", "outer")
+    __slots__ = ("awaiting", "fields", "is_async_request", "opener", "outer")
 
     def __init__(
         self,
         fields: Shared,
         opener: Optional[Scope] = None,
         outer: Optional[_Frame] = None,
-        loop_thread: Optional[int] = None,
+        is_async_request: bool = False,
+        awaiting: Optional[_Frame] = None,
     ) -> None:
         self.fields, self.opener, self.outer = fields, opener, outer
-        #: In an ASGI request, the thread of its event loop.
-        self.loop_thread = loop_thread
+        self.is_async_request = is_async_request
+        #: In a worker thread that has bound a field, the frame of the task that awaits it.
+        self.awaiting = awaiting
 
 
 current: "contextvars.ContextVar[Optional[_Frame]]" = contextvars.ContextVar("metlog_scope", default=None)
@@ -46,7 +48,7 @@ REQUEST = _Frame({})
 
 def async_request() -> _Frame:
     """Like :data:`REQUEST`, for a request on an event loop."""
-    return _Frame({}, None, None, _thread_id())
+    return _Frame({}, None, None, True)
 
 
 class Scope:
@@ -86,11 +88,13 @@ def bind(fields: Optional[Mapping[str, Any]] = None, /, **keywords: Any) -> None
     if frame is None:
         warn_once("`bind` does nothing outside a scope: add the middleware, or use `with metlog.scope():`")
         return
-    merged = {**frame.fields, **_read(fields, keywords)}
-    if frame.loop_thread is None or frame.loop_thread == _thread_id():
-        current.set(_Frame(merged, frame.opener, frame.outer, frame.loop_thread))
-    else:
-        frame.fields = merged
+
+    added = _read(fields, keywords)
+    awaiting = None
+    if frame.is_async_request and type(threading.current_thread()).__module__.startswith("anyio."):
+        awaiting = frame.awaiting or frame
+        awaiting.fields = {**awaiting.fields, **added}
+    current.set(_Frame({**frame.fields, **added}, frame.opener, frame.outer, frame.is_async_request, awaiting))
 
 
 def _read(fields: Optional[Mapping[str, Any]], keywords: Mapping[str, Any]) -> Shared:
