@@ -15,7 +15,9 @@ pub(super) const TABLE_TYPES: [&str; 2] = ["TABLE", "VIEW"];
 
 const INFORMATION_SCHEMA: &str = "information_schema";
 
-const TABLES: &str = "select table_schema, table_name, table_type from information_schema.tables order by 1, 2";
+/// Reports are left out: to give the columns of one, it would have to be planned, which may need a time range.
+const TABLES: &str = "select table_schema, table_name, table_type from information_schema.tables \
+     where table_schema in ('information_schema', 'public') order by 1, 2";
 
 /// Lists the schemas that match the client's filter.
 pub(super) fn schemas(query: CommandGetDbSchemas) -> Result<RecordBatch, Status> {
