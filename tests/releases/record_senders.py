@@ -15,6 +15,7 @@ from metlog_process import all_stored, free_port, until
 from release_archives import AGENT_QUERIES, FLEET, FLIGHT, GATEWAY, KEY, SUBMIT, listener, peer, response_object, run
 
 SENDERS = Path(__file__).parent / "senders"
+HASH_RULE = '[[privacy.rules]]\nfields = "email"\naction = "hash"\nkey = "pepper"\n'
 
 
 def datagrams(command, environment):
@@ -24,6 +25,7 @@ def datagrams(command, environment):
 
     with socket.socket(type=socket.SOCK_DGRAM) as messages, socket.socket(type=socket.SOCK_DGRAM) as statsd:
         options = {"METLOG_LOGGER": "shop", "METLOG_STATSD_PREFIX": "shop", "METLOG_HOSTNAME": "web"}
+        options["METLOG_FIELDS"] = "env=prod"
         for receiver, variable in [(messages, "METLOG_DESTINATION"), (statsd, "METLOG_STATSD_DESTINATION")]:
             receiver.bind(("127.0.0.1", 0))
             options[variable] = f"127.0.0.1:{receiver.getsockname()[1]}"
@@ -108,13 +110,37 @@ def forwarding_agent(programs, directory):
         return recorder.exchanges
 
 
+def hashing_agent(programs, directory):
+    """A privacy rule, and the requests to a gateway of an agent that has hashed a message's field by it."""
+    with (
+        listener(programs / "metlog", directory / "hashing-gateway", extra=GATEWAY) as gateway,
+        contextlib.closing(Recorder(gateway.intake)) as recorder,
+    ):
+        options = {"name": "web", "command": "listen", "extra": HASH_RULE}
+        options["forward"] = f'gateways = ["{recorder.url}"]\ntoken = "{KEY}"\n'
+        with listener(programs / "metlog-agent", directory / "hasher", **options) as agent:
+            login = {"type": "login", "fields": {"email": "ann@example.org"}}
+            requests.post(f"http://127.0.0.1:{agent.intake}/api/messages", json=login, timeout=60).raise_for_status()
+            agent.stop()
+        return {"rule": HASH_RULE, "exchanges": recorder.exchanges}
+
+
 def agent_as_peer(programs, directory):
-    """The agent's announcement, and its last response to each kind of call for its unstored rows."""
+    """The agent's announcement, and its last response to each kind of call for its unstored rows. Of an erasure: the
+    request for a flush, the call that wakes the agent, and the announcement with which that responds."""
     calls = {}
+    flush = {}
+
+    def announced():
+        # `host` identifies the recording machine, and the test fills in its own.
+        return json.loads(announcement.read_text()) | {"host": ""}
+
     own_address = f"127.0.0.1:{free_port()}"
     channel = grpc.insecure_channel(own_address, [("grpc.enable_http_proxy", 0)])
 
     def pass_on(name, request, ticket, context):
+        if name == "wake":
+            flush["request"] = json.loads((warehouse / "listeners/flush-request").read_text())
         messages = []
         calls[name] = {"request": request, "messages": messages}
         response = channel.unary_stream(f"/{FLIGHT}/DoGet")(ticket)
@@ -137,5 +163,8 @@ def agent_as_peer(programs, directory):
                 server.get("/api/fleet")
                 for query in AGENT_QUERIES:
                     server.sql(query)
-                # `host` identifies the recording machine, and the test fills in its own.
-                return {"announcement": json.loads(announcement.read_text()) | {"host": ""}, "calls": calls}
+                before = {"announcement": announced(), "calls": dict(calls)}
+
+                run(server.binary, "delete", "--config", server.config, "--table", "spans", "--where", "true", "--yes")
+                before["calls"]["wake"] = calls["wake"]
+                return before | {"flush": flush | {"announcement": announced()}}

@@ -15,9 +15,12 @@ BUSY_ROWS = 2_100
 HOURS = 8
 # A segment with so many hours leaves some of its rows in the unknown partition.
 IMPORTED_HOURS = 70
+# One order has this ID inside a field's value.
+INNER_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
 # All columns of each table; of the large tables, only some rows.
 QUERIES = [
     "select * from messages where type <> 'order' or payload like '%00 %'",
+    f"select * from messages where any_field_matches(fields, '{INNER_ID}')",
     "select * from spans where trace_id like '%00'",
     "select * from trace_summaries where trace_id like '%00'",
     "select * from metrics where name like 'shop.%'",
@@ -34,7 +37,7 @@ def order(number):
     """Every third order is from `mail`, and every tenth is an error. There are 20 users, and 600 orders a minute."""
     logger = "shop" if number % 3 else "mail"
     severity = 6 if number % 10 else 3
-    fields = {"user": f"u{number % 20}"}
+    fields = {"user": f"u{number % 20}"} | ({"path": f"/carts/{INNER_ID}/pay"} if number == 777 else {})
     return message("order", number // 10, f"order r{number:05} paid", logger=logger, severity=severity, fields=fields)
 
 

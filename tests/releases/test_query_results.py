@@ -9,6 +9,7 @@ import pytest
 from metlog_process import free_port
 
 from . import query_results
+from .versions import is_since
 
 FIXTURES = sorted((Path(__file__).parent / "fixtures").glob("*-queries.json.xz"))
 
@@ -33,7 +34,7 @@ LOCAL_HOURS = "calendar_bucket(interval '6 hours', timestamp, 'Asia/Kolkata')"
 
 
 def with_earlier_meaning(sql):
-    """These releases sorted fields as text, and gave a local bucket in UTC. Applies the changelog's upgrade steps."""
+    """Applies the upgrade steps of 0.2.0. Earlier releases sorted fields as text, and gave a local bucket in UTC."""
     sql = sql.replace(f"select {LOCAL_HOURS},", f"select {LOCAL_HOURS} at time zone 'UTC',")
     return re.sub(r"fields\['(mixed|next)'\](?= as s,| from messages order by 1)", r"\g<0>::text", sql)
 
@@ -52,7 +53,7 @@ def test_queries_give_the_results_of_the_release(start_metlog, fixture, stride):
     differences = []
     for sql in [*recorded["written"], *list(recorded["generated"])[::stride]]:
         expected = corrected.get(sql, released[sql])
-        found = query_results.result(metlog, with_earlier_meaning(sql))
+        found = query_results.result(metlog, sql if is_since("0.2.0", fixture) else with_earlier_meaning(sql))
         if found != expected:
             differences.append(f"{sql}\n  expected {str(expected)[:300]}\n  found {str(found)[:300]}")
     assert not differences, "\n\n".join(differences)

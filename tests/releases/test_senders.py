@@ -5,6 +5,7 @@ import os
 from pathlib import Path
 
 import pytest
+import requests
 from gateway_proxy import request
 from metlog_process import all_stored, until
 from release_archives import (
@@ -21,6 +22,8 @@ from release_archives import (
     response_object,
 )
 from reloading import command
+
+from .versions import is_since
 
 pytestmark = pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name)
 
@@ -67,7 +70,7 @@ def replay(metlog, exchanges):
 
 @pytest.mark.parametrize("language", ["python", "javascript", "rust"])
 @pytest.mark.parametrize("form", ["plain", "signed"])
-def test_client(recorded, server, clock, language, form):
+def test_client(archive, recorded, server, clock, language, form):
     sent = recorded["clients"][language][form]
     clock.set(sent["at"])
     with server(f'[listener.keys]\nshop = "{KEY}"\n' if form == "signed" else "") as metlog:
@@ -83,6 +86,8 @@ def test_client(recorded, server, clock, language, form):
         assert values(metlog, span) == [("shop", "checkout", "3", ["paid"], "café closed")]
         assert values(metlog, "select hostname, lost, dropped from senders") == [("web", 0, 0)]
         assert metlog.ledger()["rejected"] == 0
+        if is_since("0.2.0", archive):
+            assert values(metlog, "select fields['env'] from messages") == [("prod",)] * 2
 
 
 def test_client_in_a_browser(recorded, server):
@@ -103,11 +108,36 @@ def test_agent_that_forwards_and_repeats_a_segment(archive, recorded, server):
         assert found == [[("from a file", None), *AGENT_LINES], [(3,)], [("cart", "get")]]
 
 
-def test_agent_as_a_peer(recorded, server, tmp_path):
+def test_a_gateway_knows_which_rules_the_agent_has_hashed_by(archive, recorded, server):
+    if not is_since("0.2.0", archive):
+        pytest.skip("this agent did not name its rules")
+    with server(GATEWAY + recorded["hashed"]["rule"]) as metlog:
+        replay(metlog, recorded["hashed"]["exchanges"])
+        login = {"type": "login", "fields": {"email": "ann@example.org"}}
+        requests.post(f"http://127.0.0.1:{metlog.intake}/api/messages", json=login, timeout=60).raise_for_status()
+        [(forwarded,), (own,)] = values(metlog, "select fields['email'] from messages")
+        assert forwarded == own != "ann@example.org"
+
+
+def test_agent_as_a_peer(archive, recorded, server, tmp_path):
     calls = recorded["peer"]["calls"]
+
+    def announce(content):
+        draft = tmp_path / "announcement"
+        draft.write_text(json.dumps(content | {"address": address, "host": host}))
+        os.utime(draft, (recorded["at"], recorded["at"]))
+        draft.replace(announcement)
+
+    def complete_flush():
+        flush = recorded["peer"]["flush"]
+        asked = json.loads(announcement.with_name("flush-request").read_text())
+        assert has_shape(asked, flush["request"]), f"the agent would not understand {asked}"
+        announce(flush["announcement"] | {"flush": flush["announcement"]["flush"] | {"completed": asked["id"]}})
 
     def respond(name, asked, *_):
         assert has_shape(asked, calls[name]["request"]), f"the agent would not understand {asked}"
+        if name == "wake":
+            complete_flush()
         yield from map(bytes.fromhex, calls[name]["messages"])
 
     # A server contacts a loopback address only if the announcement is from its own host.
@@ -115,12 +145,15 @@ def test_agent_as_a_peer(recorded, server, tmp_path):
     announcement = tmp_path / "warehouse/listeners/web.json"
     announcement.parent.mkdir(parents=True)
     with peer(respond) as address:
-        announcement.write_text(json.dumps(recorded["peer"]["announcement"] | {"address": address, "host": host}))
-        os.utime(announcement, (recorded["at"], recorded["at"]))
+        announce(recorded["peer"]["announcement"])
         with server(FLEET) as metlog:
             assert [values(metlog, query) for query in AGENT_QUERIES] == [AGENT_LINES, [(3,)], [("cart", "get")]]
             assert values(metlog, "select state, received from listeners where name = 'web'") == [("up", 4)]
 
-            # This agent holds rows, and cannot be asked to store them.
             done = command(metlog, "delete", "--config", metlog.config, "--table", "spans", "--where", "true", "--yes")
-            assert done.returncode == 1 and "listener web: it or its gateway is of a release" in done.stderr
+            if is_since("0.2.0", archive):
+                assert done.returncode == 0, done.stderr
+                assert json.loads(announcement.read_text())["flush"]["completed"]
+            else:
+                # This agent holds rows, and cannot be asked to store them.
+                assert done.returncode == 1 and "listener web: it or its gateway is of a release" in done.stderr

@@ -1,4 +1,4 @@
-"""`privacy.key` and `.services-covered-since` keep their stored form, which no archive of a release has yet."""
+"""`privacy.key` and `.services-covered-since` keep their stored form, which these tests write out."""
 
 import datetime
 import hashlib
