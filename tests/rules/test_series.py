@@ -106,7 +106,9 @@ def test_json_oslo_otlp_and_prometheus_follow_the_rules(start_metlog, tmp_path_f
             sender.sendto(json.dumps(reading).encode(), str(oslo))
     points = [(name, otlp_points.number(now, 1, now - 1, tags)) for name, tags in series]
     metrics = [otlp_points.metric("counter", f"otlp.{name}", [point]) for name, point in points]
-    otlp_points.send(f"http://127.0.0.1:{otlp}/v1/metrics", *metrics)
+    request = {"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]}
+    refusal = requests.post(f"http://127.0.0.1:{otlp}/v1/metrics", json=request, timeout=60).json()["partialSuccess"]
+    assert int(refusal["rejectedDataPoints"]) == 2 and "tag_not_removable" in refusal["errorMessage"]
     otlp_points.send(f"http://127.0.0.1:{otlp}/v1/metrics", metrics[2])
     # A total cannot lose a tag, so only the series without it is stored. A constant field is no obstacle.
     untagged = otlp_points.metric("counter", "otlp.views", [otlp_points.number(now, 1, now - 1)])
