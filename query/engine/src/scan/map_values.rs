@@ -6,10 +6,10 @@
 //!
 //! Parquet's usual ways to skip rows do not help here. DataFusion uses neither the statistics nor the Bloom filters of
 //! nested columns, and writing a Bloom filter would cost a hash for every attribute that is received.
+use crate::scan::page_reader::pages;
 use crate::scan::predicate::terms::{Clause, Term};
 use arrow::array::BooleanBufferBuilder;
 use arrow::buffer::BooleanBuffer;
-use bytes::Bytes;
 use memchr::memmem;
 use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::basic::{Encoding, Type};
@@ -17,9 +17,7 @@ use parquet::column::page::Page;
 use parquet::errors::Result;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData};
 use parquet::file::page_index::offset_index::PageLocation;
-use parquet::file::serialized_reader::SerializedPageReader;
 use std::ops::Range;
-use std::sync::Arc;
 
 /// If a value is in more pages than this, the search stops and keeps all rows. Otherwise many pages would be
 /// decompressed twice, once here and once for decoding.
@@ -130,13 +128,6 @@ pub(crate) fn page_rows(footer: &ParquetMetaData, group: usize, leaf: usize) -> 
         (page.first_row_index < end).then(|| PageExtent { rows, bytes: start..start + size })
     };
     (pages.first()?.first_row_index == 0).then(|| pages.iter().zip(ends).map(of_page).collect())?
-}
-
-/// Returns a reader that decompresses the pages in `bytes`, which are consecutive pages of `chunk`.
-pub(crate) fn pages(chunk: &ColumnChunkMetaData, bytes: Bytes) -> Result<SerializedPageReader<Bytes>> {
-    let from_zero = chunk.clone().into_builder().set_dictionary_page_offset(None).set_data_page_offset(0);
-    let chunk = from_zero.set_total_compressed_size(bytes.len() as i64).build()?;
-    SerializedPageReader::new(Arc::new(bytes), &chunk, 0, None)
 }
 
 impl Term {

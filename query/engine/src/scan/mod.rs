@@ -57,6 +57,7 @@ pub(crate) mod listed;
 pub(crate) mod lookback;
 pub(crate) mod map_values;
 pub(crate) mod objects;
+mod page_reader;
 pub(crate) mod partition;
 pub(crate) mod pass_through;
 pub mod peers;

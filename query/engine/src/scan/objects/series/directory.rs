@@ -12,8 +12,9 @@
 //! These runs form a *directory* of the series. Nothing extra is stored for it, so even objects that older releases
 //! wrote have one. The time to read it depends on the number of series, not of rows. If a column has another encoding,
 //! or is damaged, there is no directory. Arrow's reader then decodes the rows, or reports the error.
-use crate::scan::map_values::{dictionary_and_data, pages};
+use crate::scan::map_values::dictionary_and_data;
 use crate::scan::objects::search::pages::map_texts;
+use crate::scan::page_reader::pages;
 use crate::scan::text_condition::TextCondition;
 use arrow::array::{ArrayBuilder, ArrayRef, Int32Array, Int32DictionaryArray, StringBuilder};
 use arrow::error::ArrowError;

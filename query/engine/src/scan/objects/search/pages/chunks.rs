@@ -9,8 +9,9 @@
 //! starts   0        2           3    (4)     the first level of each row, then the number of levels
 //! places   0  1     UNDEFINED   2            the index of each level's value
 //! ```
-use crate::scan::map_values::{PageExtent, dictionary_and_data, page_rows, pages};
+use crate::scan::map_values::{PageExtent, dictionary_and_data, page_rows};
 use crate::scan::objects::search::selection::{Selection, groups};
+use crate::scan::page_reader::pages;
 use bytes::Bytes;
 use metlog_catalog::search::hybrid;
 use parquet::basic::Encoding;
