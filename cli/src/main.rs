@@ -8,7 +8,7 @@ mod commands;
 mod reference;
 mod startup;
 
-use arguments::{Arguments, Command};
+use arguments::{Arguments, Command, ImportOptions, ReplayOptions, SendOptions};
 use failure::Failure;
 use metlog_daemon::commands::{check, health, man, recover, reload, status};
 use metlog_daemon::config::Program;
@@ -56,7 +56,14 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(command: Command) -> Result<(), Failure> {
+fn run(mut command: Command) -> Result<(), Failure> {
+    if let Command::Send(SendOptions { to, server, .. })
+    | Command::Replay(ReplayOptions { to, server, .. })
+    | Command::Import(ImportOptions { to, server, .. }) = &mut command
+        && to.is_empty()
+    {
+        *to = client::listener_address(server)?;
+    }
     if let Command::Up(_) | Command::Listen(_) = command {
         tracing::debug!("the allocator is {}", allocator::name());
     }

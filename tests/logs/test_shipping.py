@@ -35,6 +35,16 @@ def payloads(metlog):
     return sorted(row["payload"] for row in metlog.sql("select payload from messages"))
 
 
+def test_commands_send_to_the_listener_of_their_configuration(start_metlog, tmp_path):
+    metlog = start_metlog()
+    run([metlog.binary, "send", "--config", metlog.config, "send"])
+    for command in ["import", "replay"]:
+        log = tmp_path / f"{command}.log"
+        log.write_text(f"{command}\n")
+        run([metlog.binary, command, "--config", metlog.config, log])
+    assert payloads(metlog) == ["import", "replay", "send"]
+
+
 @contextlib.contextmanager
 def following(metlog, *arguments):
     with open(metlog.folder / "stderr", "ab") as stderr:

@@ -61,8 +61,9 @@ pub(crate) struct FromFilesOptions {
 /// The options of `metlog import`.
 #[derive(Debug, Args)]
 pub(crate) struct ImportOptions {
-    /// Where the server takes Metlog messages: host:port, [::1]:port or unix:/path.
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:5565")]
+    /// Where the server takes Metlog messages: host:port, [::1]:port or unix:/path. Defaults to `listener.metlog` of
+    /// --config, or else to 127.0.0.1:5565.
+    #[arg(long, value_name = "ADDR", default_value_t, hide_default_value = true)]
     pub to: String,
     #[command(flatten)]
     pub server: ServerOptions,

@@ -36,8 +36,8 @@ Messages are signed if METLOG_KEY_ID and METLOG_KEY are set.";
 /// The options of `metlog send`.
 #[derive(Debug, Args)]
 pub(crate) struct SendOptions {
-    /// host:port, [::1]:port or unix:/path.
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:5565")]
+    /// host:port, [::1]:port or unix:/path. Defaults to `listener.metlog` of --config, or else to 127.0.0.1:5565.
+    #[arg(long, value_name = "ADDR", default_value_t, hide_default_value = true)]
     pub to: String,
     #[command(flatten)]
     pub server: ServerOptions,
@@ -80,8 +80,8 @@ fn key_and_value(text: &str) -> Result<(String, String), InvalidValue> {
     mut_arg("type_key", |key| key.requires("input_format")),
 )]
 pub(crate) struct ReplayOptions {
-    /// host:port, [::1]:port or unix:/path.
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:5565")]
+    /// host:port, [::1]:port or unix:/path. Defaults to `listener.metlog` of --config, or else to 127.0.0.1:5565.
+    #[arg(long, value_name = "ADDR", default_value_t, hide_default_value = true)]
     pub to: String,
     #[command(flatten)]
     pub server: ServerOptions,
