@@ -180,7 +180,8 @@ def test_delete_asks_and_resumes_after_a_kill(warehouse):
     assert warehouse.metlog_totals() == EXACT
     copies = warehouse.keys("merged")
     warehouse.kill_when(lambda: warehouse.keys("merged") != copies, *delete, "--yes")
-    assert "Not erased:" in warehouse.run(*delete, answer="yes\n")
+    others = warehouse.run(*delete, answer="yes\n").split("Not erased:\n")[1].splitlines()[0]
+    assert "the other tables" in others and "spans" in others and "messages" not in others
     left = [pid for pid in range(OBJECTS) if pid % 4 != 1]
     assert warehouse.metlog_totals() == warehouse.other_totals() == (len(left), sum(left))
     assert warehouse.keys("merged") == []

@@ -79,6 +79,7 @@ pub(super) async fn describe_others(kept: &Kept, options: &DeleteOptions, proble
     let mut lines = String::new();
     for name in names.into_iter().filter(|name| options.table != TableName::Kept(name.clone())) {
         let detail = match look_into(kept, &name, options).await {
+            Ok(Some(0)) => continue,
             Ok(Some(rows)) => format!(", which has the text in {}", counted(rows, "row")),
             Ok(None) => String::new(),
             Err(failure) => {

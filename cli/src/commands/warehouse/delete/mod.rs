@@ -107,7 +107,9 @@ fn erase_stored(table: Table, options: &DeleteOptions) -> Result<(), Failure> {
     let kept = runtime.block_on(kept::describe_others(&Kept::from(store.clone()), options, &mut problems));
 
     let report = result.map_err(failed)?;
-    print(&describe_outcome(report.erased_rows, &kept, &config))?;
+    let others = Vec::from_iter(Table::ALL.into_iter().filter(|other| *other != table).map(Table::name)).join(", ");
+    let tables = format!("{kept}  - the other tables; erase from each with --table: {others}\n");
+    print(&describe_outcome(report.erased_rows, &tables, &config))?;
     check_reach(&journals, &problems).and(check(&report))?;
     // If the count found nothing but could not read some object, that object may have matching rows, and they were not
     // erased. So report the count's errors.
