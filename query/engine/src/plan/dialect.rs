@@ -102,6 +102,12 @@ fn parser(sql: &str) -> Result<DFParser<'_>, Error> {
     let tokens = Tokenizer::new(&Metlog, sql).tokenize_with_location();
     let mut tokens = tokens.map_err(|error| DataFusionError::from(ParserError::from(error)))?;
     take_materialized(&mut tokens);
+    for token in &mut tokens {
+        // The rules that read a number then need not know of `1_000`.
+        if let Token::Number(digits, _) = &mut token.token {
+            digits.retain(|letter| letter != '_');
+        }
+    }
     Ok(DFParserBuilder::new(enclose_grouping_keys(tokens)).with_dialect(&Metlog).build()?)
 }
 
@@ -221,6 +227,11 @@ impl Dialect for Metlog {
 
     fn is_identifier_part(&self, letter: char) -> bool {
         GenericDialect.is_identifier_part(letter)
+    }
+
+    /// Otherwise `1_000` would be 1, in a column named `_000`.
+    fn supports_numeric_literal_underscores(&self) -> bool {
+        true
     }
 
     as_generic! {
