@@ -29,9 +29,9 @@ import record_zones
 SERVER_PARTS = ["data", "warehouse"]
 BATCHES = [f"batches/{name}" for name in record_graphite.OUTCOMES]
 WITH_REPORTS = ["teams", "owners", "schedules", "tables", "verdicts"]
-SERVERS = ["site", "feeder", "shop", "charts", "erased", "expired", "flush", "journal", "renamed", "followed"]
+SERVERS = ["site", "feeder", "shop", "charts", "erased", "expired", "flush", "journal", "renamed", "replayed"]
 SERVERS += [*WITH_REPORTS, *BATCHES]
-OTHERS = ["bucket", "erased/backup", "interrupted", "opened", "followed/app.log", "recorded.json"]
+OTHERS = ["bucket", "erased/backup", "interrupted", "opened", "replayed/app.log", "replayed/app.state", "recorded.json"]
 OTHERS += [f"{name}/reports" for name in WITH_REPORTS]
 KEPT = [*(f"{name}/{part}" for name in SERVERS for part in SERVER_PARTS), *OTHERS]
 
@@ -65,7 +65,7 @@ def main(checkout, programs, archive):
             "verdicts": record_verdicts.verdicts(programs / "metlog", directory / "verdicts"),
             "journal": record_journal.journal(checkout, programs / "metlog", directory / "journal"),
             "renamed": record_renaming.renamed(programs / "metlog", directory / "renamed"),
-            "followed": record_zones.followed(programs / "metlog", directory / "followed"),
+            "replayed": record_zones.replayed(programs / "metlog", directory / "replayed"),
             "flush": record_flush.request(programs / "metlog", directory / "flush"),
             "erased": record_erasure.warehouse(programs / "metlog", directory / "erased"),
             "interrupted": record_erasure.interrupted(

@@ -50,18 +50,21 @@ def schedules(binary: Path, directory: Path) -> dict[str, object]:
     def respond(request: Request) -> Response:
         return statuses.get(request.path, 200), {}, b""
 
-    def pass_to(day: int, owed: int) -> None:
-        """Moves the clock to noon of a day, and waits until nothing else remains to be done for the day before."""
+    def notices(path: str) -> list[dict]:
+        return [json.loads(request.body) for request in list(stub.requests) if request.path == path]
 
-        def has_settled(name: str, owed: int) -> bool:
+    def pass_to(day: int, owed: list[list[str]]) -> None:
+        """Moves the clock to noon of a day, and waits for the runs. `owed` has who got each period that remains."""
+
+        def has_settled(name: str, owed: list[list[str]]) -> bool:
             found = progress(directory, name)
             is_due = found.get("until", 0) > (clock.now() - DAY) * 10**6
-            return is_due and not found["lease"] and len(found["owed"]) == owed
+            return is_due and [period["sent"] for period in found["owed"]] == owed
 
         buy(metlog, day - 1)
         clock.set(NOON + (day - 4) * DAY)
         until(f"the run of {day} March", lambda: has_settled("revenue", owed), 120)
-        until("the other runs", lambda: has_settled("refused", 0) and has_settled(saved, 0), 120)
+        until("the other runs", lambda: has_settled("refused", []) and has_settled(saved, []), 120)
 
     (directory / "reports").mkdir(parents=True)
     clock = Clock(directory)
@@ -77,14 +80,14 @@ def schedules(binary: Path, directory: Path) -> dict[str, object]:
             until(
                 "the schedules begin", lambda: all(progress(directory, it) for it in ["revenue", "refused", saved]), 120
             )
-            pass_to(5, owed=0)
+            pass_to(5, owed=[])
 
             statuses |= {"/audit": 503, "/retired": 410}
-            pass_to(6, owed=1)
+            pass_to(6, owed=[["finance"]])
+            until("the attempt", lambda: len(notices("/audit")) > 1)
             until("the refusal is an alert", lambda: "refused the result" in get(metlog, "admin", "/api/alerts").text)
             metlog.stop()
 
     [owed] = progress(directory, "revenue")["owed"]
     assert owed["sent"] == ["finance"] and progress(directory, "refused")["missed"], owed
-    notice = [json.loads(request.body) for request in stub.requests if request.path == "/audit"][-1]
-    return {"at": NOON + 2 * DAY, "receivers": RECEIVERS, "saved": saved, "owed": notice | {"url": ""}}
+    return {"at": NOON + 2 * DAY, "receivers": RECEIVERS, "saved": saved, "owed": notices("/audit")[-1] | {"url": ""}}
