@@ -2,8 +2,7 @@
  * Fields that messages share: those of the process, and those of a *scope*, which is a function call, job or request.
  *
  * A scope follows the asynchronous context. `bind` changes the scope itself, so that a field outlasts the `await` of the
- * function that has bound it. Nothing tells such a function from one of several concurrent ones, so `bind` also starts a
- * *branch*: the code that follows the call keeps its value, whatever the other branches of a `Promise.all` bind.
+ * function that has bound it.
  */
 'use strict'
 
@@ -18,19 +17,9 @@ const { warnOnce } = require('./warn.js')
  * @typedef {ReadonlyMap<string, string[]>} Shared
  */
 
-/**
- * @typedef {object} Branch
- * @property {{ fields: Shared }} scope has the value that any branch has bound last
- * @property {Shared} own what this branch, or code that it has called, has bound
- * @property {Branch[]} callers the branches that may be waiting for this one
- * @property {boolean} isNew true until the code that has started the branch yields
- */
-
 /** @type {Shared} */
 const NONE = new Map()
-/** A loop that binds would otherwise hold on to all its branches. The outermost and the innermost stay. */
-const CALLERS_MAX = 16
-/** @type {import('node:async_hooks').AsyncLocalStorage<Branch>} */
+/** @type {import('node:async_hooks').AsyncLocalStorage<{ fields: Shared }>} */
 const current = new AsyncLocalStorage()
 /** False until a scope has had a field. So long, no call looks for a scope. */
 let isUsed = false
@@ -51,24 +40,8 @@ function scope(fields, run) {
  */
 function bind(fields) {
   const held = current.getStore()
-  if (held === undefined) {
-    warnOnce('metlog: `bind` does nothing outside a scope: add the middleware, or use `scope`')
-    return
-  }
-
-  // A caller that has not yielded enters the next branch too. Only what it has started meanwhile stays in a new one.
-  const callers = held.isNew ? held.callers : [...held.callers, held]
-  const added = merged(NONE, fields)
-  held.scope.fields = new Map([...held.scope.fields, ...added])
-  for (const caller of callers) if (caller.own !== NONE) caller.own = new Map([...caller.own, ...added])
-
-  if (callers.length > CALLERS_MAX) callers.splice(CALLERS_MAX / 2, 1)
-  const branch = { scope: held.scope, own: new Map([...held.own, ...added]), callers, isNew: true }
-  const settle = () => void (branch.isNew = false)
-  // Either queue may run first.
-  process.nextTick(settle)
-  Promise.resolve().then(settle)
-  current.enterWith(branch)
+  if (held === undefined) warnOnce('metlog: `bind` does nothing outside a scope: add the middleware, or use `scope`')
+  else held.fields = merged(held.fields, fields)
 }
 
 /**
@@ -78,14 +51,12 @@ function bind(fields) {
  * @param {() => T} run
  */
 function withFields(fields, run) {
-  return current.run({ scope: { fields }, own: NONE, callers: [], isNew: false }, run)
+  return current.run({ fields }, run)
 }
 
 /** The current scope's fields, including those of the scopes around it. */
 function scopeFields() {
-  const held = isUsed ? current.getStore() : undefined
-  if (held === undefined) return NONE
-  return held.own === NONE ? held.scope.fields : new Map([...held.scope.fields, ...held.own])
+  return isUsed ? (current.getStore()?.fields ?? NONE) : NONE
 }
 
 /**

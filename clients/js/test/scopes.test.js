@@ -107,46 +107,6 @@ test('concurrent jobs keep their fields apart, and a bound one outlasts its func
   })
 })
 
-for (const waits of [false, true]) {
-  test(`the branches of a Promise.all keep what they bind ${waits ? 'after' : 'before'} their first await`, async () => {
-    const branch = async (user) => {
-      if (waits) await nextTurn()
-      metlog.bind({ user })
-      await nextTurn()
-      await (async () => metlog.bind({ plan: await nextTurn(user) }))()
-      await nextTurn()
-      metlog.send(['a'], user)
-    }
-    const request = () => {
-      metlog.bind({ user: 'admin', route: '/all' })
-      return Promise.all(['ann', 'bob', 'cy'].map(branch))
-    }
-    const expected = ['ann', 'bob', 'cy'].map((user) => [user, { route: '/all', user, plan: user }])
-    assert.deepEqual(await fieldsOf(() => metlog.scope({}, request)), Object.fromEntries(expected))
-  })
-}
-
-test('a function that is awaited replaces what its callers have bound', async () => {
-  const pauses = [() => {}, nextTurn, () => new Promise(process.nextTick)]
-  const request = async () => {
-    const early = nextTurn().then(() => metlog.bind({ plan: 'team' }))
-    for (let user = 0; user < 60; user += 1) {
-      metlog.bind({ user: 'guest' })
-      await (async () => {
-        await pauses[user % pauses.length]()
-        metlog.bind({ step: 'login' })
-        await nextTurn().then(() => metlog.bind({ user }))
-      })()
-      await early
-      assert.deepEqual(metlog.contextFields(), { plan: 'team', step: 'login', user: String(user) })
-    }
-    metlog.bind({ user: 'guest' })
-    metlog.span('login').run(() => metlog.bind({ user: null }))
-    assert.deepEqual(metlog.contextFields(), { plan: 'team', step: 'login' })
-  }
-  await metlog.capture(() => metlog.scope({}, request))
-})
-
 /** Each starts a server, whose hook calls `logIn`, and whose handler reads a body and calls `buy`. */
 const SERVERS = {
   express(logIn, buy) {
