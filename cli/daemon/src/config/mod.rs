@@ -435,10 +435,12 @@ fn check_addresses(
             udp.push(("mesh.gossip".to_owned(), mesh.gossip));
         }
     }
-    for all in [udp, tcp] {
+    for (all, is_udp) in [(udp, true), (tcp, false)] {
+        // Only a UDP socket on `[::]` leaves IPv4 to another address of its key.
+        let own = if is_udp { &all[..] } else { &[] };
         for (at, (key, address)) in all.iter().enumerate() {
             let is_in_the_way = |other: &str, taken: &SocketAddr| {
-                meets(taken, address) || covers(&all, key, address, taken) || covers(&all, other, taken, address)
+                meets(taken, address) || covers(own, key, address, taken) || covers(own, other, taken, address)
             };
             if let Some((other, taken)) = all[..at].iter().find(|(other, taken)| is_in_the_way(other, taken)) {
                 document.conflict(&[key, other], format!("{key} ({address}) and {other} ({taken}) use the same port"));

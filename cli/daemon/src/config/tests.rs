@@ -362,6 +362,7 @@ fn the_wildcard_of_ipv6_takes_the_port_of_another_keys_ipv4_address() {
         let found = problems(&format!("[listener]\nmetlog = '{metlog}'\nstatsd = '{statsd}'\n"));
         assert!(found.contains("use the same port"), "{found}");
     }
+    assert!(problems("[listener]\nhttp = ['[::]:9', '0.0.0.0:9']\n").contains("use the same port"));
     config("[listener]\nmetlog = ['[::]:9', '0.0.0.0:9']\nstatsd = '[::]:10'\n");
     config("[listener]\nmetlog = '[::1]:9'\nstatsd = '0.0.0.0:9'\n");
 }
