@@ -286,7 +286,7 @@ impl Run {
         let deadline = self.until.into_std();
         let reports = QueryReports { engine, permissions, gaps: &self.gaps, deadline, definitions: &self.reports };
         let logical = iox::plan(&mut state, sql, &reports, engine.is_for_influxdb).await?;
-        listing::complete(engine, &state, sql, sources).await?;
+        listing::complete(engine, &state, &logical, sources).await?;
         let logical = match engine.as_of {
             Some(as_of) => as_of.apply(logical)?,
             None => logical,
