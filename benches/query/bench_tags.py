@@ -13,7 +13,6 @@ import time
 import urllib.parse
 from collections.abc import Callable, Iterator
 
-from log_search import size
 from metlog_process import Metlog, free_port, running, until
 from remote_write import api, url_of
 
@@ -44,9 +43,9 @@ def promql(metlog: Metlog, query: str, series: int, end: int) -> None:
     assert len(data["result"]) == series, query
 
 
-def graphite(metlog: Metlog, tags: str, end: int) -> None:
+def graphite(metlog: Metlog, tags: str, seconds: int, end: int) -> None:
     target = f"sumSeries(seriesByTag('name=stats.counters.requests.count'{tags}))"
-    parameters = {"target": target, "format": "json", "from": end - 3600, "until": end}
+    parameters = {"target": target, "format": "json", "from": end - seconds, "until": end}
     [series] = json.loads(metlog.get(f"/render?{urllib.parse.urlencode(parameters)}"))
     assert any(value for value, _ in series["datapoints"]), target
 
@@ -59,8 +58,9 @@ def page(metlog: Metlog, end: int) -> None:
 READS: dict[str, Callable[[Metlog, int], None]] = {
     "PromQL, one route": lambda metlog, end: promql(metlog, 'sum(rate(requests{route="/api/r7"}[5m]))', 1, end),
     "PromQL, all by route": lambda metlog, end: promql(metlog, "sum by (route) (rate(requests[5m]))", ROUTES, end),
-    "Graphite, one route": lambda metlog, end: graphite(metlog, ", 'route=~.*r7$'", end),
-    "Graphite, all series": lambda metlog, end: graphite(metlog, "", end),
+    "Graphite, one route": lambda metlog, end: graphite(metlog, ", 'route=~.*r7$'", 3600, end),
+    # Values with timestamps have a point each second, so an hour of all series would exceed the limit on points.
+    "Graphite, all series for 10 minutes": lambda metlog, end: graphite(metlog, "", 600, end),
     "the Metrics page": page,
 }
 
@@ -80,7 +80,8 @@ def measure(binary: str, hosts: int, start: int, end: int) -> None:
         before = sum(os.times()[2:4])
         subprocess.run([binary, "compact", "--config", metlog.config], check=True, capture_output=True)
         merging = sum(os.times()[2:4]) - before
-        stored = size(metlog.folder / "warehouse/merged") / rows
+        # A merged object is either a copy, or has replaced its originals.
+        stored = sum(file.stat().st_size for file in metlog.folder.glob("warehouse/**/metlog.merged-*.parquet")) / rows
         print(f"{binary}: {hosts * len(TAGS):,} series; {stored:.2f} bytes a row; merging took {merging:.1f} CPU s")
 
         metlog.start()
