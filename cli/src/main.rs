@@ -57,12 +57,11 @@ fn main() -> ExitCode {
 }
 
 fn run(mut command: Command) -> Result<(), Failure> {
-    if let Command::Send(SendOptions { to, server, .. })
-    | Command::Replay(ReplayOptions { to, server, .. })
-    | Command::Import(ImportOptions { to, server, .. }) = &mut command
-        && to.is_empty()
+    if let Command::Send(SendOptions { given_to, to, server, .. })
+    | Command::Replay(ReplayOptions { given_to, to, server, .. })
+    | Command::Import(ImportOptions { given_to, to, server, .. }) = &mut command
     {
-        *to = client::listener_address(server)?;
+        *to = given_to.take().map_or_else(|| client::listener_address(server), Ok)?;
     }
     if let Command::Up(_) | Command::Listen(_) = command {
         tracing::debug!("the allocator is {}", allocator::name());

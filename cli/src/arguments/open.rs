@@ -63,7 +63,10 @@ pub(crate) struct FromFilesOptions {
 pub(crate) struct ImportOptions {
     /// Where the server takes Metlog messages: host:port, [::1]:port or unix:/path. Defaults to `listener.metlog` of
     /// --config, or else to 127.0.0.1:5565.
-    #[arg(long, value_name = "ADDR", default_value_t, hide_default_value = true)]
+    #[arg(long = "to", value_name = "ADDR")]
+    pub given_to: Option<String>,
+    /// That address or its default, which is filled in before the command runs.
+    #[arg(skip)]
     pub to: String,
     #[command(flatten)]
     pub server: ServerOptions,

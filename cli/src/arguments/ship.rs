@@ -37,7 +37,10 @@ Messages are signed if METLOG_KEY_ID and METLOG_KEY are set.";
 #[derive(Debug, Args)]
 pub(crate) struct SendOptions {
     /// host:port, [::1]:port or unix:/path. Defaults to `listener.metlog` of --config, or else to 127.0.0.1:5565.
-    #[arg(long, value_name = "ADDR", default_value_t, hide_default_value = true)]
+    #[arg(long = "to", value_name = "ADDR")]
+    pub given_to: Option<String>,
+    /// That address or its default, which is filled in before the command runs.
+    #[arg(skip)]
     pub to: String,
     #[command(flatten)]
     pub server: ServerOptions,
@@ -81,7 +84,10 @@ fn key_and_value(text: &str) -> Result<(String, String), InvalidValue> {
 )]
 pub(crate) struct ReplayOptions {
     /// host:port, [::1]:port or unix:/path. Defaults to `listener.metlog` of --config, or else to 127.0.0.1:5565.
-    #[arg(long, value_name = "ADDR", default_value_t, hide_default_value = true)]
+    #[arg(long = "to", value_name = "ADDR")]
+    pub given_to: Option<String>,
+    /// That address or its default, which is filled in before the command runs.
+    #[arg(skip)]
     pub to: String,
     #[command(flatten)]
     pub server: ServerOptions,

@@ -92,6 +92,7 @@ fn a_send_that_cannot_arrive_says_so() {
     let output = run(&["send"]);
     assert_eq!(output.status.code(), Some(2));
     assert!(stderr_of(&output).starts_with("error: nothing to send"), "{}", stderr_of(&output));
+    assert_eq!(run(&["send", "--to", "", "x"]).status.code(), Some(2), "an empty address is not the default");
     let output = run(&["send", "--to", NOBODY, "x"]);
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr_of(&output).contains(&format!("nothing is listening on {NOBODY}")), "{}", stderr_of(&output));

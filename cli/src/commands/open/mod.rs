@@ -34,13 +34,14 @@ use sources::Sources;
 /// # Errors
 /// If a file cannot be read, or the server accepts nothing for a minute.
 pub(crate) fn import(options: ImportOptions) -> Result<(), Failure> {
-    let ImportOptions { to, server, logger, service, mut template, state, files } = options;
+    let ImportOptions { given_to, to, server, logger, service, mut template, state, files } = options;
     let scratch = Scratch::new()?;
     let sources = Sources::find(&files, &scratch, None, false)?;
     template.input_format.get_or_insert(Format::Auto);
     let r#type = template.input(Format::Auto).parse.r#type;
     let files = sources.files.clone();
     let options = ReplayOptions {
+        given_to,
         to,
         server,
         rate: 0,

@@ -357,6 +357,7 @@ mod tests {
 
     fn options(to: &str, files: Vec<PathBuf>) -> ReplayOptions {
         ReplayOptions {
+            given_to: None,
             to: to.to_owned(),
             server: ServerOptions::default(),
             rate: 0,
