@@ -12,6 +12,9 @@ use metlog_daemon::config::Program;
 use metlog_daemon::failure::Failure;
 use metlog_daemon::output::logs;
 use metlog_daemon::startup::{footprint, private};
+// The tests need only its features, without which Cargo would call it unused.
+#[cfg(test)]
+use metlog_test_libraries as _;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {

@@ -7,7 +7,7 @@ use metlog_runtime::boxed;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Request, RequestBuilder, Response, StatusCode, Url};
 use serde::de::DeserializeOwned;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::OnceCell;
@@ -45,7 +45,8 @@ impl ApiClient {
                 // too.
                 ca_file = ca_file.or(config.access.tls.map(|tls| tls.certificate));
                 let first = config.query.listen.first().copied();
-                format!("{scheme}://{}", reachable(first.unwrap_or(SocketAddr::from(([127, 0, 0, 1], PORT_QUERY)))))
+                let bound = first.unwrap_or(SocketAddr::from(([127, 0, 0, 1], PORT_QUERY)));
+                format!("{scheme}://{}", reachable(&bound.to_string()))
             }
         };
         let url = if address.contains("://") { format!("{address}/") } else { format!("http://{address}/") };
@@ -237,14 +238,15 @@ fn certificates(file: &Path) -> Result<Vec<reqwest::Certificate>, Failure> {
     reqwest::Certificate::from_pem_bundle(&pem).map_err(|error| failed(&error))
 }
 
-/// Replaces an unspecified listen address (`0.0.0.0` or `::`) with loopback, so that a client can connect to it.
-fn reachable(listen: SocketAddr) -> SocketAddr {
-    let ip = match listen.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
-        ip => ip,
-    };
-    SocketAddr::new(ip, listen.port())
+/// Converts a bound address to one that can be sent to: `0.0.0.0:5565` becomes `127.0.0.1:5565`, and the path
+/// `/run/metlog` becomes `unix:/run/metlog`.
+pub fn reachable(bound: &str) -> String {
+    match bound.rsplit_once(':') {
+        _ if bound.starts_with('/') => format!("unix:{bound}"),
+        Some(("0.0.0.0", port)) => format!("127.0.0.1:{port}"),
+        Some(("[::]", port)) => format!("[::1]:{port}"),
+        _ => bound.to_owned(),
+    }
 }
 
 /// Creates a single-threaded runtime, which is enough for a command that makes a few requests.
@@ -269,8 +271,18 @@ mod tests {
             assert_eq!(server(address).unwrap().address(), "127.0.0.1:5580");
         }
         assert_eq!(server("not an address").unwrap_err().parts().0, 2);
-        assert_eq!(reachable("0.0.0.0:7".parse().unwrap()), "127.0.0.1:7".parse().unwrap());
-        assert_eq!(reachable("[::]:7".parse().unwrap()), "[::1]:7".parse().unwrap());
+    }
+
+    #[test]
+    fn bound_addresses_become_ones_to_send_to() {
+        for (bound, reached) in [
+            ("0.0.0.0:5565", "127.0.0.1:5565"),
+            ("[::]:5565", "[::1]:5565"),
+            ("127.0.0.1:1", "127.0.0.1:1"),
+            ("/run/m.sock", "unix:/run/m.sock"),
+        ] {
+            assert_eq!(reachable(bound), reached);
+        }
     }
 
     #[test]

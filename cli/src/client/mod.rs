@@ -7,7 +7,7 @@ pub(crate) use metlog_daemon::client::{ApiClient, TextOffset, root_cause, runtim
 use crate::arguments::ServerOptions;
 use crate::config;
 use crate::failure::Failure;
-use metlog_daemon::commands::listen::reachable;
+use metlog_daemon::client::reachable;
 use metlog_model::wire::limits::PORT_METLOG;
 
 /// Where the listener that `--config` describes takes messages, or else one with the default settings.

@@ -3,6 +3,7 @@
 //! At the first signal, the listener delivers what it has received so far, and running queries finish. A second signal,
 //! or the end of `listener.stop_timeout`, leaves the remaining messages in the journal for the next start.
 use super::print;
+use crate::client::reachable;
 use crate::config::{self, Config};
 use crate::failure::Failure;
 use crate::output::logs;
@@ -156,17 +157,6 @@ fn runtime(budget: &Budget) -> std::io::Result<Runtime> {
         builder.worker_threads(SMALL_WORKER_THREADS).max_blocking_threads(SMALL_BLOCKING_THREADS);
     }
     builder.thread_keep_alive(IDLE_THREAD_LIFE).enable_all().build()
-}
-
-/// Converts a bound address to one that can be sent to: `0.0.0.0:5565` becomes `127.0.0.1:5565`, and the path
-/// `/run/metlog` becomes `unix:/run/metlog`.
-pub fn reachable(bound: &str) -> String {
-    match bound.rsplit_once(':') {
-        _ if bound.starts_with('/') => format!("unix:{bound}"),
-        Some(("0.0.0.0", port)) => format!("127.0.0.1:{port}"),
-        Some(("[::]", port)) => format!("[::1]:{port}"),
-        _ => bound.to_owned(),
-    }
 }
 
 #[boxed(?Send)]

@@ -11,7 +11,7 @@ pub(super) mod saved;
 mod shop;
 
 use datagrams::Datagrams;
-use metlog_daemon::commands::listen::reachable;
+use metlog_daemon::client::reachable;
 use metlog_listener::Submit;
 use metlog_model::time::{HOUR, SECOND};
 use metlog_model::wire::v1::SigningKey;
@@ -178,15 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bound_addresses_become_ones_to_send_to() {
-        for (bound, reached) in [
-            ("0.0.0.0:5565", "127.0.0.1:5565"),
-            ("[::]:5565", "[::1]:5565"),
-            ("127.0.0.1:1", "127.0.0.1:1"),
-            ("/run/m.sock", "unix:/run/m.sock"),
-        ] {
-            assert_eq!(reachable(bound), reached);
-        }
+    fn needs_a_listener_to_send_to() {
         assert!(Demo::start(&[], None).unwrap_err().to_string().contains("no listener.metlog"));
     }
 }
