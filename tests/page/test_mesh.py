@@ -140,6 +140,8 @@ def test_loss_between_probers_and_their_deaths(probers, clock):
 
     link.is_lossy = False
     clock.set(clock.now() + 4 * MINUTE)
+    # The jump of the clock makes all results overdue, and the probers report again one after the other.
+    until("all six pairs have a value again", lambda: heat_map(metlog).count('<td class="n ') == 6, 120)
     shown = wait_for_heat_map(metlog, "Green at the end")
     assert "packet loss to node" not in shown and 'class="n bad"' in shown
     while_alive = int(clock.now()) + 1

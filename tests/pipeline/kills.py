@@ -6,7 +6,7 @@ What SQL had shown before a kill must be there afterwards, and each message that
 agree on every window; the documents together must hold every message once; and the ledger must balance. Some wire
 datagrams are sent twice, before and after a kill: the second is refused as a duplicate.
 """
-import collections, contextlib, http.client, json, os, random, socket, sys, threading, time, urllib.request
+import collections, contextlib, http.client, json, math, os, random, socket, sys, threading, time, urllib.request
 from metlog_process import Carbon, Receiver, balanced, free_port, run, running, until
 from outage import store_fails
 from wire import wire_datagram
@@ -155,11 +155,15 @@ class Load(threading.Thread):
     def __init__(self, metlog, first, wire):
         super().__init__(daemon=True)
         self.metlog, self.next, self.wire, self.ended = metlog, first, wire, False
+        self.pause_from = math.inf
         self.start()
 
     def run(self):
         self.metlog.send(self.metlog.metlog, self.wire.last())
         while not self.ended:
+            if time.monotonic() > self.pause_from:
+                time.sleep(0.01)
+                continue
             part = [json.dumps({"type": "kill", "payload": str(n)}) for n in range(self.next, self.next + 50)]
             self.next += 50
             self.metlog.send(self.metlog.metlog, part)
@@ -167,10 +171,23 @@ class Load(threading.Thread):
             self.metlog.send(self.metlog.statsd, ["kills.hits:1|c\nkills.time:3|ms\nkills.depth:+1|g"] * 20)
             time.sleep(0.001)
 
+    @contextlib.contextmanager
+    def for_at_most(self, seconds):
+        """Pauses if the block takes longer. Nothing slows UDP down, so on a slow machine each query would otherwise add
+        to the backlog that makes the next one slower."""
+        self.pause_from = time.monotonic() + seconds
+        yield
+        self.pause_from = math.inf
+
     def end(self):
         self.ended = True
         self.join()
         return self.next
+
+
+def visible_rows(metlog):
+    query = "select (select count(*) from messages where type in ('kill', 'wire', 'http')) + (select count(*) from spans) as n"
+    return metlog.sql(query, timeout=PATIENCE)[0]["n"]
 
 
 def documents_hold_each_once(receiver, number):
@@ -188,14 +205,14 @@ def refused_only_what_came_twice(ledger, wire):
 
 
 def every_message_once(binary):
-    visible = "select (select count(*) from messages where type in ('kill', 'wire', 'http')) + (select count(*) from spans)"
     chance = random.Random(SEED)
     wire = WireSender(random.Random(f"sender {SEED}").getrandbits(64))
     carbon, receiver = Carbon(), Receiver()
     port = free_port()
     otlp_http, otlp_grpc = free_port(), free_port()
     listener = f'http = "127.0.0.1:{port}"\notlp_http = "127.0.0.1:{otlp_http}"\notlp_grpc = "127.0.0.1:{otlp_grpc}"\n'
-    with running(binary, carbon=carbon, receiver=receiver, flush="1s", roll="500ms", listener=listener) as metlog:
+    patient = f'time_max = "{PATIENCE}s"\n'
+    with running(binary, carbon=carbon, receiver=receiver, flush="1s", roll="500ms", listener=listener, extra=patient) as metlog:
         requests = [Requests(port, name) for name in "ab"]
         exports = [Spans(otlp_http, "h", False), Spans(otlp_grpc, "g", True)]
         (metlog.folder / "warehouse").mkdir(exist_ok=True)
@@ -208,14 +225,15 @@ def every_message_once(binary):
             carbon.close() if (down := chance.random() < 0.3) else None
             time.sleep(chance.uniform(0.0, 1.0))
             store_fails(metlog, False)
-            seen = max(seen, metlog.one(visible))
-            balanced(metlog.ledger())
+            with load.for_at_most(1):
+                seen = max(seen, visible_rows(metlog))
+                balanced(metlog.ledger())
             time.sleep(chance.uniform(0.0, 0.3))
             metlog.kill()
             carbon.open() if down else None
             number = load.end()
             metlog.start()
-            again = metlog.one(visible)
+            again = visible_rows(metlog)
             assert again >= seen, f"{seen} messages were visible before the kill, {again} after it (seed {SEED})"
             balanced(metlog.ledger())
         answered = [id for request in requests for id in request.end()]

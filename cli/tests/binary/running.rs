@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpStream, UdpSocket};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -70,6 +70,12 @@ pub(crate) fn peak_memory(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     line.trim().trim_end_matches("kB").trim().parse::<u64>().unwrap() << 10
+}
+
+/// Counts the objects in a folder of a warehouse, at any depth.
+pub(crate) fn objects(folder: &Path) -> usize {
+    let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
+    entries.map(|entry| entry.unwrap().path()).map(|path| if path.is_dir() { objects(&path) } else { 1 }).sum()
 }
 
 /// Sends a signal to a child.
@@ -267,14 +273,15 @@ impl Running {
         *self = Running::start(folder, more, &["up", "--metlog", &metlog, "--http", &http]);
     }
 
+    /// True once the server has exited.
+    pub(crate) fn has_ended(&mut self) -> bool {
+        self.process.try_wait().unwrap().is_some()
+    }
+
     /// Waits for the server to exit. If the exit code is 0, asserts that everything is stored.
     pub(crate) fn wait(&mut self) -> ExitStatus {
-        let mut ended = None;
-        until("it ends", || {
-            ended = self.process.try_wait().unwrap();
-            ended.is_some()
-        });
-        let status = ended.unwrap();
+        until("it ends", || self.has_ended());
+        let status = self.process.wait().unwrap();
         if status.success() {
             self.assert_all_stored();
         }

@@ -1,17 +1,11 @@
 //! Tests messages with widely scattered timestamps: they produce few objects, and every row is found.
-use crate::running::{Running, stdout_of, until};
+use crate::running::{Running, objects, stdout_of, until};
 use metlog_model::time::{HOUR, Hour, rfc3339};
 use serde_json::json;
-use std::path::Path;
 
 const MESSAGES: u64 = 20_000;
 /// The number of hours from 1970 to 2099.
 const HOURS: u64 = 1_139_544;
-
-fn objects(folder: &Path) -> usize {
-    let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
-    entries.map(|entry| entry.unwrap().path()).map(|path| if path.is_dir() { objects(&path) } else { 1 }).sum()
-}
 
 fn hour(n: u64) -> Hour {
     Hour((n * 7_919 % HOURS) as i64)

@@ -1,5 +1,5 @@
 //! Tests a new installation: the Rust example that the empty overview shows, and the demo's history.
-use crate::running::{Running, until};
+use crate::running::{Running, objects, until};
 use serde_json::json;
 
 /// Runs the statements and returns their source text, so that a test can compare working code with a page's example.
@@ -58,6 +58,12 @@ fn demo_has_history_only_in_an_empty_installation() {
         assert_eq!(demo.ask(releases), json!([{"n": 2}]));
         assert_eq!(demo.get("/dashboards").1.matches("Demo shop").count(), 1);
         demo.signal("TERM");
+        // Unoptimised and on a busy machine, storing the history can take minutes. So only a stall is a failure.
+        while !demo.has_ended() {
+            let stored = objects(&demo.warehouse());
+            until("it stores more, or ends", || demo.has_ended() || objects(&demo.warehouse()) > stored);
+            assert!(stored < 2_000, "it keeps storing instead of ending: {}", demo.stderr());
+        }
         assert!(demo.wait().success(), "{}", demo.stderr());
         assert!(demo.stderr().contains(" stored + 0 held + 0 set aside + 0 rejected + 0 dropped"), "{}", demo.stderr());
     };
