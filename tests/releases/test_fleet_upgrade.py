@@ -51,8 +51,7 @@ PROCESSES = {
     "web": ("metlog-agent", "listen"),
 }
 SERVERS = ("first", "second")
-# A query that has sent rows fails if an original is replaced before it reads it. One that groups starts again.
-MESSAGES = "select logger, type, cast(payload as bigint) as number, count(*) as copies from messages group by 1, 2, 3"
+MESSAGES = "select logger, type, cast(payload as bigint) as number from messages"
 ORDERS = (
     "select tags['to'] as name, tags['step'] as step, sum(count) as n from metrics where name = 'orders' group by 1, 2"
 )
@@ -146,8 +145,9 @@ def start_fleet(stack, programs, folder):
 
 def messages_of(rows):
     """Fails if a message is there twice."""
-    assert not [row for row in rows if row["copies"] > 1]
-    return {(row["logger"], row["type"], row["number"]) for row in rows}
+    found = Counter((row["logger"], row["type"], row["number"]) for row in rows)
+    assert not [message for message, count in found.items() if count > 1]
+    return set(found)
 
 
 def orders_of(rows):

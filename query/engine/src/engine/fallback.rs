@@ -1,4 +1,6 @@
-//! Decides when a distributed query starts over on its coordinator alone. This second run is the query's *fallback*.
+//! Decides when a query starts over although it has returned rows, which its caller still holds. This second run, on one
+//! server alone, is the query's *fallback*. Any query falls back if an object is removed under it, as by a merge, and a
+//! distributed query if another server fails.
 //!
 //! For example, two servers share a search. When the other server is killed, the coordinator has 1 MB of rows that it
 //! has not yet sent to the client. The rows are discarded, and the search runs as on a single server. The client thus
@@ -14,14 +16,19 @@ use crate::error::{Error, ErrorKind};
 use futures::future::BoxFuture;
 use std::convert::Infallible;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// How often a query that waits for rows checks whether another server lags.
 const LAG_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Starts a run that must end by the given time.
+type Start = Box<dyn FnOnce(Instant) -> BoxFuture<'static, Result<ResultRows, Error>> + Send>;
+
 /// A second run of a query, without other servers.
 pub(super) struct Fallback {
-    /// Starts the second run when awaited.
-    pub(super) rows: BoxFuture<'static, Result<ResultRows, Error>>,
+    pub(super) start: Start,
+    /// True if the first run may use other servers. The second then has a time limit of its own.
+    pub(super) is_distributed: bool,
     /// The plan of the first run.
     pub(super) plan: CurrentPlan,
     /// How much time the query may lose by waiting for a server that lags.
@@ -43,8 +50,13 @@ impl Fallback {
         }
     }
 
-    /// Returns true if a run without other servers might avoid `error`, which has just ended the first run.
-    pub(super) fn may_avoid(&self, error: &Error) -> bool {
+    /// Returns true if the second run might avoid `error`, which has just ended the first.
+    pub(super) fn may_avoid(&self, error: &Error, has_returned_batch: bool) -> bool {
+        // Before its first batch, the run has restarted by itself as often as it may.
+        if has_returned_batch && error.is_of_removed_object() {
+            return true;
+        }
+
         let Some(coordinator) = self.plan.coordinator() else { return false };
         if error.kind != ErrorKind::Timeout {
             // Any other server that took part in the run may have caused the error.

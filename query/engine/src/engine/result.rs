@@ -15,7 +15,7 @@ use crate::scan::store::Gaps;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
@@ -91,13 +91,15 @@ pub(crate) struct Bounds {
 pub struct ResultRows {
     stream: SendableRecordBatchStream,
     bounds: Bounds,
-    rows: usize,
+    /// The rows returned so far, or `None` before the first batch.
+    rows: Option<usize>,
+    /// The memory of the batches that [`ResultRows::remaining`] has collected.
+    held: Option<MemoryReservation>,
     /// The record of what the query could not read.
     gaps: Gaps,
     plan: CurrentPlan,
     export: Option<Export>,
-    /// The second run, on this server alone, that replaces a distributed query if another server fails. Present until a
-    /// row has been sent to the client.
+    /// The second run, which may replace a failed one. Present until a row has been sent to the client.
     fallback: Option<Fallback>,
 }
 
@@ -127,7 +129,7 @@ impl ResultRows {
         plan: CurrentPlan,
         fallback: Option<Fallback>,
     ) -> ResultRows {
-        ResultRows { stream, bounds, rows: 0, gaps, plan, export: None, fallback }
+        ResultRows { stream, bounds, rows: None, held: None, gaps, plan, export: None, fallback }
     }
 
     /// Wraps a batch that was computed without a plan.
@@ -194,21 +196,21 @@ impl ResultRows {
         }
     }
 
-    /// True if [`ResultRows::step`] may still return [`Step::StartedOver`].
-    pub(crate) fn may_start_over(&self) -> bool {
-        self.fallback.is_some()
+    /// True if the query may still start over with a new time limit.
+    pub(crate) fn may_get_more_time(&self) -> bool {
+        self.fallback.as_ref().is_some_and(|fallback| fallback.is_distributed)
     }
 
     /// Declares that the rows returned so far can no longer be discarded.
     pub(crate) fn note_rows_sent(&mut self) {
-        if self.rows > 0 {
+        if self.rows.is_some_and(|rows| rows > 0) {
             self.fallback = None;
         }
     }
 
     /// Like [`ResultRows::next`], but the query may start over until [`ResultRows::note_rows_sent`] is called.
     pub(crate) async fn step(&mut self) -> Option<Result<Step, Error>> {
-        let next = match self.fallback.as_ref().map(Fallback::watch_for_lag) {
+        let next = match self.fallback.as_ref().filter(|it| it.is_distributed).map(Fallback::watch_for_lag) {
             Some(watching) => tokio::select! {
                 next = self.next_in_time() => next,
                 never = watching => match never {},
@@ -219,8 +221,9 @@ impl ResultRows {
             Ok(batch) => batch,
             Err(error) => return Some(self.start_over(error).await.map(|()| Step::StartedOver)),
         };
-        self.rows += batch.num_rows();
-        if self.rows > self.bounds.rows_max {
+        let rows = self.rows.unwrap_or(0) + batch.num_rows();
+        self.rows = Some(rows);
+        if rows > self.bounds.rows_max {
             let message = format!(
                 "the result has more than {} rows, which is `query.rows_max`: raise that, or add LIMIT",
                 self.bounds.rows_max
@@ -255,9 +258,14 @@ impl ResultRows {
 
     /// Ends the run that has failed with `error`, and starts the fallback. Returns `error` if no fallback can help.
     async fn start_over(&mut self, error: Error) -> Result<(), Error> {
-        let fallback = self.fallback.take().filter(|fallback| fallback.may_avoid(&error));
+        let fallback = self.fallback.take().filter(|fallback| fallback.may_avoid(&error, self.rows.is_some()));
         self.leave_out_rows();
-        let alone = fallback.ok_or(error)?.rows.await?;
+        // The second run waits until the first has freed its memory.
+        self.held = None;
+        let Fallback { start, is_distributed, .. } = fallback.ok_or(error)?;
+
+        let until = if is_distributed { Instant::now() + self.bounds.time_max } else { self.bounds.until };
+        let alone = start(until).await?;
         *self = if self.export.is_some() { alone.into_export() } else { alone };
         Ok(())
     }
@@ -288,18 +296,16 @@ impl ResultRows {
     }
 
     pub(super) async fn remaining(&mut self) -> Result<Vec<RecordBatch>, Error> {
-        let mut held = MemoryConsumer::new("result").register(&self.bounds.pool);
         let mut batches = Vec::new();
         while let Some(step) = self.step().await {
             match step? {
                 Step::Rows(batch) => {
+                    let held =
+                        self.held.get_or_insert_with(|| MemoryConsumer::new("result").register(&self.bounds.pool));
                     held.try_grow(batch_bytes(&batch))?;
                     batches.push(batch);
                 }
-                Step::StartedOver => {
-                    batches.clear();
-                    held = MemoryConsumer::new("result").register(&self.bounds.pool);
-                }
+                Step::StartedOver => batches.clear(),
             }
         }
         Ok(batches)

@@ -12,8 +12,8 @@
 //! - A join without an equality condition holds one side in memory, and the side that seemed smaller did not fit. The
 //!   next attempt holds the other side.
 //!
-//! If the query is distributed, a failure on another server ends the run. The query's [`Fallback`] then makes a new run
-//! on this server alone.
+//! A failure on another server ends the run, and so does an object that vanishes after the first row. The query's
+//! [`Fallback`] may then make a new run, on this server alone.
 use super::fallback::Fallback;
 use super::reports::{Definitions, QueryReports};
 use super::result::{Bounds, CurrentPlan, ResultRows};
@@ -46,6 +46,7 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -93,6 +94,8 @@ pub(super) struct Run {
     /// True if an attempt has shared a `WITH` step.
     has_shared_step: AtomicBool,
     has_returned_rows: bool,
+    /// True if this run is a [`Fallback`], which has none of its own.
+    is_fallback: bool,
     /// How many more times the query may restart because of a missing object, or an unreadable rollup or summary.
     restarts: usize,
 }
@@ -134,6 +137,7 @@ impl Run {
             sharing: Sharing::All,
             has_shared_step: AtomicBool::new(false),
             has_returned_rows: false,
+            is_fallback: false,
             restarts: RESTARTS_MAX,
         }
     }
@@ -155,12 +159,12 @@ impl Run {
         let schema = rows.schema();
         let gaps = self.gaps.clone();
         let plan = self.plan.clone();
-        let fallback = self.engine.cluster.is_some().then(|| self.fallback());
+        let fallback = (!self.is_fallback).then(|| self.fallback());
         let rows = stream::try_unfold((self, rows), Run::advance);
         Ok(ResultRows::new(Box::pin(RecordBatchStreamAdapter::new(schema, rows)), bounds, gaps, plan, fallback))
     }
 
-    /// Prepares a second run of this query on this server alone, with a time limit of its own.
+    /// Prepares a second run of this query on this server alone.
     fn fallback(&self) -> Fallback {
         let engine = self.engine.clone().with_cluster(None);
         let gaps = Gaps::new(self.gaps.is_strict());
@@ -168,12 +172,21 @@ impl Run {
         let permissions = self.permissions.clone();
         let plan = self.plan.clone();
         let memory = Arc::clone(&self.memory);
-        let rows = Box::pin(async move {
-            release(&plan, &memory).await;
-            let until = Instant::now() + engine.config.time_max;
-            Run { plan, ..Run::new(engine, statement, permissions, gaps, until) }.into_rows().await
-        });
-        Fallback { rows, plan: self.plan.clone(), peer_wait_max: self.engine.config.peer_wait_max() }
+        let start = move |until: Instant| -> BoxFuture<'static, Result<ResultRows, Error>> {
+            Box::pin(async move {
+                release(&plan, &memory).await;
+                Run { plan, is_fallback: true, ..Run::new(engine, statement, permissions, gaps, until) }
+                    .into_rows()
+                    .await
+            })
+        };
+
+        Fallback {
+            start: Box::new(start),
+            is_distributed: self.engine.cluster.is_some(),
+            plan: self.plan.clone(),
+            peer_wait_max: self.engine.config.peer_wait_max(),
+        }
     }
 
     /// Plans the statement and starts one attempt. If SQL text cannot be optimised, it is planned once more,

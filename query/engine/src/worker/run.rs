@@ -256,7 +256,7 @@ async fn run(
 /// distributed query may start over on this server alone, with a new time limit. Other queries send no reports.
 async fn write(rows: ResultRows, query: &Query, config: &Config, line: &Channel) -> Result<(), Error> {
     let bytes_max = config.memory_bytes;
-    if query.is_whole && !rows.may_start_over() {
+    if query.is_whole && !rows.may_get_more_time() {
         return text::write(rows, query, bytes_max, line).await;
     }
     // A user who may see only some rows gets empty reports, because scan statistics would reveal something about the

@@ -1,8 +1,7 @@
 //! Serialises a query's result in the worker process, and sends it to the server in frames.
 //!
 //! Short output is held back until it is complete, unless the query asks for its first rows immediately. While nothing
-//! has been sent, an error can still replace the output, and a query that failed on several servers can start over on
-//! this one alone.
+//! has been sent, an error can still replace the output, and a query that has failed can start over.
 use super::frame::{Frame, FrameKind};
 use super::messages::{Begin, Query};
 use super::remote::Channel;
@@ -65,8 +64,8 @@ pub(crate) async fn write(
         response.push(buffer.take()).await?;
     }
     while let Some(step) = result.step().await {
-        // A step without rows (`Step::StartedOver`) means that a distributed query has failed, and has started over on
-        // this server alone. The output so far must then be discarded.
+        // A step without rows (`Step::StartedOver`) means that the query has failed, and has started over. The output
+        // so far must then be discarded.
         let Step::Rows(batch) = step? else {
             response.gaps = result.gaps().clone();
             // A query starts over only before a row is sent. So a response that has begun has sent only the column

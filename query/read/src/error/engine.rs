@@ -5,6 +5,8 @@ use datafusion_common::DataFusionError;
 use sqlparser::parser::ParserError;
 use std::error::Error as StdError;
 
+const REMOVED_OBJECT: &str = "an object was removed while it was being read: run the query again";
+
 /// A failure to read hot rows. The error passes through DataFusion, and is reported as [`ErrorKind::Storage`].
 #[derive(Debug, thiserror::Error)]
 #[error("hot rows: {0}")]
@@ -33,10 +35,7 @@ impl From<DataFusionError> for Error {
         let span = error.diagnostic().and_then(|diagnostic| diagnostic.span);
         let position = span.map(|span| (span.start.line, span.start.column));
         if is_missing_object(&error) {
-            return Error::new(
-                ErrorKind::Storage,
-                "an object was removed while it was being read: run the query again",
-            );
+            return Error::new(ErrorKind::Storage, REMOVED_OBJECT);
         }
         let root = root_of(&error);
         let position = position.or_else(|| match root {
@@ -55,6 +54,13 @@ impl From<DataFusionError> for Error {
         }
         let (kind, message) = message::message(root);
         Error { kind, message, position }
+    }
+}
+
+impl Error {
+    /// True if this was an error for which [`is_missing_object`] holds.
+    pub fn is_of_removed_object(&self) -> bool {
+        self.kind == ErrorKind::Storage && self.message == REMOVED_OBJECT
     }
 }
 

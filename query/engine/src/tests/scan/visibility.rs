@@ -181,6 +181,21 @@ async fn an_object_that_vanishes_after_the_first_rows_is_an_error_that_says_so()
 }
 
 #[tokio::test]
+async fn a_query_starts_over_if_an_object_vanishes_while_its_first_rows_are_held() {
+    let store = Arc::new(InMemory::new());
+    for segment in 0..300 {
+        put(&*store, &key(Table::Messages, HOUR, "a", segment), &messages(HOUR, &["x"])).await;
+    }
+    let mut answer = engine(&store, None).query("select payload from messages").await.unwrap();
+    assert!(answer.step().await.unwrap().is_ok());
+
+    store.delete(&Path::from(key(Table::Messages, HOUR, "a", 299).as_str())).await.unwrap();
+    put(&*store, &key(Table::Messages, HOUR, "a", 300), &messages(HOUR, &["y", "z"])).await;
+    let rows: usize = answer.collect().await.unwrap().iter().map(|batch| batch.num_rows()).sum();
+    assert_eq!(rows, 301);
+}
+
+#[tokio::test]
 async fn an_object_that_is_replaced_is_read_as_it_is_now() {
     let store = Arc::new(InMemory::new());
     let own = key(Table::Messages, HOUR, "a", 1);
