@@ -39,7 +39,7 @@ pub(super) fn compress(content: &[u8]) -> std::io::Result<Vec<u8>> {
 
 pub(super) fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
     let (size, frame) = bytes.split_first_chunk()?;
-    zstd::bulk::decompress(frame, u32::from_le_bytes(*size) as usize).ok()
+    crate::frame::decompress(frame, u32::from_le_bytes(*size) as usize).ok()
 }
 
 /// Serializes a column, without compressing it.

@@ -15,7 +15,7 @@
 //! A Parquet object contains one index for each row group. Such an index is called *embedded*. Earlier releases wrote a
 //! single index for all rows, in a separate file beside the object. Such a file is verified, but no search uses it.
 //!
-//! [`hybrid`] is not part of the index. It has an encoding of Parquet's pages, which both the writer and searches need.
+//! [`hybrid`] and [`frame`] are not part of the index. They serve Parquet's pages too.
 //!
 //! This crate does no I/O. Callers ask which byte range to read, and pass the bytes back for decoding, which returns
 //! `None` if the bytes are damaged.
@@ -38,6 +38,7 @@ mod column;
 pub mod dimensions;
 pub mod embedded;
 pub mod fields;
+pub mod frame;
 pub mod hybrid;
 pub mod inner_ids;
 pub mod keys;

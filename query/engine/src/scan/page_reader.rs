@@ -1,21 +1,14 @@
 //! Decompresses the pages of a column chunk, for the scans that decode pages themselves.
 //!
-//! Parquet's reader creates two of zstd's contexts for each chunk. Each asks the processor for its features, which a
-//! virtual machine must emulate, and that takes longer than decompressing a small page. So each thread keeps one context.
+//! Parquet's reader creates two of zstd's contexts for each chunk, which costs more than a small page: see [`frame`].
 use bytes::Bytes;
+use metlog_catalog::search::frame;
 use parquet::basic::Compression;
 use parquet::column::page::Page;
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::ColumnChunkMetaData;
 use parquet::file::serialized_reader::SerializedPageReader;
-use std::cell::RefCell;
 use std::sync::Arc;
-use zstd::bulk::Decompressor;
-use zstd::zstd_safe::get_frame_content_size;
-
-thread_local! {
-    static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
-}
 
 /// Returns the decompressed pages in `bytes`, which are consecutive pages of `chunk`.
 pub(crate) fn pages(chunk: &ColumnChunkMetaData, bytes: Bytes) -> Result<impl Iterator<Item = Result<Page>> + use<>> {
@@ -40,14 +33,9 @@ fn decompress(mut page: Page, bytes_max: usize) -> Result<Page> {
         Page::DataPage { buf, .. } | Page::DictionaryPage { buf, .. } => (buf, 0),
     };
     let damaged = || ParquetError::General("a page is shorter than its levels".to_owned());
-    let (levels, frame) = buffer.split_at_checked(level_bytes).ok_or_else(damaged)?;
+    let (levels, compressed) = buffer.split_at_checked(level_bytes).ok_or_else(damaged)?;
 
-    // A frame need not state its size, and a damaged one may overstate it.
-    let size = get_frame_content_size(frame).ok().flatten().map_or(bytes_max, |size| bytes_max.min(size as usize));
-    let mut content = Vec::new();
-    content.try_reserve_exact(size).map_err(|error| ParquetError::External(error.into()))?;
-    DECOMPRESSOR.with_borrow_mut(|decompressor| decompressor.decompress_to_buffer(frame, &mut content))?;
-
+    let content = frame::decompress(compressed, bytes_max)?;
     *buffer = if levels.is_empty() { content.into() } else { [levels, &content].concat().into() };
     Ok(page)
 }

@@ -21,6 +21,7 @@ use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use crc32c::crc32c;
 use metlog_model::wire::varint;
+use metlog_search::frame;
 use parquet::file::metadata::{KeyValue, ParquetMetaData};
 use std::collections::HashMap;
 use std::ops::Range;
@@ -75,7 +76,7 @@ impl Part {
         let (checked, checksum) = bytes.strip_suffix(MAGIC)?.split_last_chunk()?;
         (crc32c(checked) == u32::from_le_bytes(*checksum)).then_some(())?;
         let (compressed, size) = checked.split_last_chunk()?;
-        let content = zstd::bulk::decompress(compressed, u32::from_le_bytes(*size) as usize).ok()?;
+        let content = frame::decompress(compressed, u32::from_le_bytes(*size) as usize).ok()?;
 
         let mut rest = &content[..];
         (take(&mut rest)? == place.rows.start).then_some(())?;
