@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Each function's name, syntax, and a description of its result.
-const OWN: [(&str, &str, &str); 73] = [
+const OWN: [(&str, &str, &str); 74] = [
     (
         "any_field_matches",
         "any_field_matches(fields, pattern)",
@@ -90,6 +90,7 @@ const OWN: [(&str, &str, &str); 73] = [
     ("left_values", "left_values(map, n)", "The map of strings with each value cut to its first n characters."),
     ("log_pattern", "log_pattern(text)", "The text with its numbers, IDs and addresses replaced by <*>."),
     ("lpad", "lpad(text, length[, filling])", "The text, filled on the left or cut to that many characters."),
+    ("map_bytes", "map_bytes(map)", "The bytes of all keys and values of a map of strings."),
     ("md5", "md5(text)", "The MD5 digest, in hexadecimal digits."),
     ("minute", "minute(time)", "The minute, from 0 to 59."),
     ("month", "month(date)", "The month, from 1 to 12."),

@@ -34,8 +34,8 @@ struct Extreme {
 
 impl Extreme {
     fn new(name: &'static str, alias: &str, is_largest: bool) -> Extreme {
-        // The function takes any two arguments. The exact signature is there only because `SHOW FUNCTIONS` needs one to
-        // list the function.
+        // The function takes any two arguments. The exact signature is there only so that `SHOW FUNCTIONS` shows its
+        // types.
         let time = DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()));
         let forms = vec![TypeSignature::Exact(vec![DataType::Utf8, time]), TypeSignature::Any(2)];
         Extreme {

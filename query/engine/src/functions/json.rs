@@ -43,7 +43,7 @@ fn guarded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
 }
 
 /// Guards a JSON function under `name`. The function accepts any arguments. The exact signatures are there only so that
-/// `SHOW FUNCTIONS` lists it.
+/// `SHOW FUNCTIONS` shows its types.
 fn renamed(name: &str, function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     let forms = vec![
         TypeSignature::Exact(vec![DataType::Utf8, DataType::Utf8]),

@@ -18,7 +18,6 @@ mod formats;
 mod growth;
 pub(crate) mod hive;
 mod json;
-mod left_values;
 pub(crate) mod listed;
 pub(crate) mod of_others;
 pub(crate) mod operators;
@@ -29,6 +28,7 @@ pub(crate) mod scaled;
 pub(crate) mod short_circuit;
 pub(crate) mod simple;
 pub(crate) mod sketch;
+mod text_maps;
 pub(crate) mod time;
 pub(crate) mod trace_calls;
 mod trace_tree;
@@ -62,7 +62,8 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         Arc::new(charts::hash::function()),
         Arc::new(attributes::values()),
         Arc::new(attributes::names()),
-        Arc::new(left_values::function()),
+        Arc::new(text_maps::left_values()),
+        Arc::new(text_maps::map_bytes()),
         Arc::new(attributes::exception_text()),
         Arc::new(attributes::any_field_matches()),
         Arc::new(attributes::field_matches()),

@@ -27,6 +27,7 @@ pub(crate) mod reports;
 pub(crate) mod rollups;
 pub(crate) mod rules;
 pub(crate) mod shifts;
+mod show_functions;
 pub(crate) mod single_stage;
 pub(crate) mod spilling;
 pub(crate) mod statistics;

@@ -4,7 +4,7 @@ use crate::error::{Error, ErrorKind, advice};
 use crate::plan::meaning::Scope;
 use crate::plan::report_calls::{self, WrittenCall};
 use crate::plan::workarounds::{self, replanning, syntax};
-use crate::plan::{depth, dialect, expansion, hints, idioms, rules, steps};
+use crate::plan::{depth, dialect, expansion, hints, idioms, rules, show_functions, steps};
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
@@ -35,6 +35,7 @@ pub(super) fn parse(state: &SessionState, sql: &str) -> Result<Parsed, Error> {
     idioms::translate(query)?;
     expansion::check(query)?;
     syntax::check(query, state)?;
+    show_functions::rewrite(query)?;
     Ok(Parsed { statement, calls })
 }
 

@@ -132,6 +132,21 @@ async fn only_what_is_allowed_is_shown() {
 }
 
 #[tokio::test]
+async fn show_functions_lists_every_function() {
+    let engine = engine(&Arc::new(InMemory::new()), None);
+    let names = async |sql: &str| {
+        let found = ask(&engine, sql).await.unwrap();
+        let mut names = Vec::from_iter(found.as_array().unwrap().iter().map(|row| row["function_name"].to_string()));
+        names.dedup();
+        names
+    };
+    let all = "select routine_name as function_name from information_schema.routines order by 1";
+    assert_eq!(names("show functions").await, names(all).await);
+    assert_eq!(names("show functions like 'calendar%'").await, [r#""calendar_bucket""#]);
+    assert_eq!(names("show functions like 'it''s'").await, [""; 0]);
+}
+
+#[tokio::test]
 async fn our_functions_say_what_they_are() {
     let engine = engine(&Arc::new(InMemory::new()), None);
     let sql = "select distinct routine_name, description, syntax_example from information_schema.routines \

@@ -72,7 +72,7 @@ pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
 
 /// Returns the signatures of a function that accepts arguments of any type, and converts them itself. The first
 /// `required` arguments must be given, and the others are optional. The exact signature with the usual `types` is
-/// needed only so that `SHOW FUNCTIONS` lists the function.
+/// needed only so that `SHOW FUNCTIONS` shows its types.
 fn usually(types: &[DataType], required: usize) -> Vec<TypeSignature> {
     (required..=types.len()).map(Any).chain([Exact(types.to_vec())]).collect()
 }

@@ -19,10 +19,10 @@ const TOTAL: &[&str] = &[
     "attribute_values", "btrim", "cardinality", "character_length", "coalesce", "concat", "concat_ws", "contains",
     "date_part", "duration_bucket", "empty", "ends_with", "event_names", "exception_fields", "exception_group",
     "exception_message", "exception_of", "exception_text", "get_field", "greatest", "isnan", "least", "left",
-    "log_pattern", "lower", "ltrim", "make_array", "map_extract", "map_keys", "map_values", "named_struct", "now",
-    "nullif", "nvl", "octet_length", "random", "replace", "request_failed", "right", "row_key", "rtrim", "service_of",
-    "services_of", "starts_with", "strpos", "text_hash", "upper", number_order::TO_KEY, number_order::FROM_KEY,
-    number_order::TO_VALUE, exponents::NAME, seconds::NAME,
+    "log_pattern", "lower", "ltrim", "make_array", "map_bytes", "map_extract", "map_keys", "map_values", "named_struct",
+    "now", "nullif", "nvl", "octet_length", "random", "replace", "request_failed", "right", "row_key", "rtrim",
+    "service_of", "services_of", "starts_with", "strpos", "text_hash", "upper", number_order::TO_KEY,
+    number_order::FROM_KEY, number_order::TO_VALUE, exponents::NAME, seconds::NAME,
     metlog_read::extract::FUNCTION, metlog_read::fields::BY_NAME, metlog_read::fields::VALUE_BY_NAME,
 ];
 

@@ -5,8 +5,7 @@ use crate::request::RequestContext;
 /// The most loggers or patterns that are listed.
 const LISTED_MAX: usize = 15;
 /// The SQL for the size of a message: the bytes of the payload, and of the fields' keys and values.
-const BYTES: &str = "octet_length(payload) + coalesce(octet_length(array_to_string(map_keys(fields), '')) \
-    + octet_length(array_to_string(map_values(fields), '')), 0)";
+const BYTES: &str = "octet_length(payload) + map_bytes(fields)";
 
 /// Queries the largest groups by the columns `keys`. Each row has these columns, the number of messages `n`, the
 /// group's `bytes`, and the `total` bytes of all groups.
