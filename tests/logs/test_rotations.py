@@ -49,6 +49,14 @@ def append(path, *texts):
         file.writelines(json.dumps({"msg": text, "email": ADDRESS}) + "\n" for text in texts)
 
 
+def logrotate(directory, log, options):
+    """Rotates a log once. The configuration and the state are kept in `directory`."""
+    config = directory / "logrotate.conf"
+    config.write_text(f"{log} {{\nrotate 99\n{options}\n}}\n")
+    config.chmod(0o644)
+    subprocess.run(["logrotate", "--force", "--state", directory / "state", config], check=True)
+
+
 def payloads(metlog):
     return sorted(row["payload"] for row in metlog.sql("select payload from messages"))
 
@@ -118,10 +126,7 @@ class Site:
                 log.with_suffix(f".{number}").rename(log.with_suffix(f".{number + 1}"))
             log.touch()
             return
-        config = self.directory / "logrotate.conf"
-        config.write_text(f"{log} {{\nrotate 99\n{self.options[name].format(round=self.rounds)}\n}}\n")
-        config.chmod(0o644)
-        subprocess.run(["logrotate", "--force", "--state", self.directory / "state", config], check=True)
+        logrotate(self.directory, log, self.options[name].format(round=self.rounds))
 
     def work(self):
         for name in self.random.choices(list(LOGS), k=12):
@@ -174,18 +179,14 @@ def test_an_open_file_is_not_read_again_from_its_unreadable_archive(start_metlog
     log.parent.mkdir()
     append(log, "a")
     metlog = start_metlog(extra=f'[[listener.files]]\npaths = ["{log}*"]\n', before_exec=obey_permissions)
-    config = tmp_path / "logrotate.conf"
-    config.write_text(f"{log} {{\nrotate 9\ncreate\ncompress\n}}\n")
-    config.chmod(0o644)
-    rotate = ["logrotate", "--force", "--state", tmp_path / "state", config]
     wait_for(metlog, "a")
-    subprocess.run(rotate, check=True)
+    logrotate(tmp_path, log, "create\ncompress")
     descriptors = Path(f"/proc/{metlog.process.pid}/fd")
     until("the empty file is open", lambda: any(os.path.realpath(it) == str(log) for it in descriptors.iterdir()))
     metlog.process.send_signal(signal.SIGSTOP)
     log.chmod(0)
     append(log, "b")
-    subprocess.run(rotate, check=True)
+    logrotate(tmp_path, log, "create\ncompress")
     metlog.process.send_signal(signal.SIGCONT)
     wait_for(metlog, "ab")
     for path in log.parent.iterdir():
@@ -193,6 +194,55 @@ def test_an_open_file_is_not_read_again_from_its_unreadable_archive(start_metlog
     append(log, "c")
     until("the last line arrives", lambda: "c" in payloads(metlog))
     assert payloads(metlog) == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "compression", "is_stopped", "is_renamed"),
+    [
+        ("app.log*", "", True, False),
+        ("app.log*", "compress", False, False),
+        ("app.log*", "compress", True, True),
+        ("app.log", "compress", True, False),
+        ("app.log", "", False, False),
+        ("app.log", "", False, True),
+    ],
+)
+def test_the_copies_of_an_unreadable_file_are_read_once(
+    start_metlog, tmp_path, pattern, compression, is_stopped, is_renamed
+):
+    log = tmp_path / "logs/app.log"
+    log.parent.mkdir()
+    append(log, "a")
+    files = f'[[listener.files]]\npaths = ["{log.parent / pattern}"]\n'
+    metlog = start_metlog(extra=files, before_exec=obey_permissions)
+    wait_for(metlog, "a")
+    if is_stopped:
+        metlog.stop()
+    else:
+        metlog.process.send_signal(signal.SIGSTOP)
+
+    for text in "bc":
+        append(log, text)
+        logrotate(tmp_path, log, f"copytruncate\n{compression}")
+    log.chmod(0)
+    append(log, "d")
+    if is_stopped:
+        metlog.start()
+    else:
+        metlog.process.send_signal(signal.SIGCONT)
+    # The second copy has no line that was read, so it need not wait.
+    until("the denial is reported, and the second copy read", lambda: is_denied(metlog) and "c" in payloads(metlog))
+    if is_renamed:
+        log.rename(log.with_name("app.log.0"))
+        append(log, "e")
+        until("the new file is read", lambda: "e" in payloads(metlog))
+
+    for path in log.parent.iterdir():
+        path.chmod(0o644)
+    expected = list("abcdef" if is_renamed else "abcdf")
+    append(log, "f")
+    until("all lines arrive", lambda: set(expected) <= set(payloads(metlog)))
+    assert payloads(metlog) == expected
 
 
 @pytest.mark.parametrize("pattern", ["*/*.log", "**/*.log", "*/app.log", "app/*.log"])
@@ -228,10 +278,7 @@ def test_start_at_the_end_follows_an_unreadable_file_through_its_rotation(start_
     until("the denial is reported", lambda: is_denied(metlog))
     later = [f"later {number}" for number in range(9)]
     append(log, later[0])
-    config = tmp_path / "logrotate.conf"
-    config.write_text(f"{log} {{\nrotate 9\n{options}\n}}\n")
-    config.chmod(0o644)
-    subprocess.run(["logrotate", "--force", "--state", tmp_path / "state", config], check=True)
+    logrotate(tmp_path, log, options)
     append(log, *later[1:])
     for path in log.parent.iterdir():
         path.chmod(0o644)

@@ -77,40 +77,51 @@ impl Identification<'_> {
     }
 
     /// The position in the live file of `log`, if that file shows that the log has not been rotated since the last
-    /// scan: it still has what was read before then (`is_anchored`).
+    /// scan: it still has what was read before then (`is_anchored`). A file that could not be sampled shows nothing.
     fn intact(&self, log: usize) -> Option<Position> {
         let is_lost_and_empty = |entry: &Entry| entry.found.is_none() && entry.position.offset == 0;
-        let has_left = |entry: &Entry| entry.is_current && !is_live_file_of(entry, log);
-        if self.family(log).any(|entry| is_lost_and_empty(entry) || has_left(entry)) {
+        let is_unchecked = |entry: &Entry| entry.found.as_ref().is_some_and(|found| self.denied.contains(&found.id));
+        let may_have_left = |entry: &Entry| entry.is_current && (!is_live_file_of(entry, log) || is_unchecked(entry));
+        if self.family(log).any(|entry| is_lost_and_empty(entry) || may_have_left(entry)) {
             return None;
         }
         self.family(log).find(|entry| entry.is_current && entry.is_anchored).map(|entry| entry.position)
     }
 
-    /// Whether a new file may not be read, and may have lines that were already read for one of the logs that it is
-    /// named after, its `namesakes`. The file is then reported, and gets no entry until it can be compared.
+    /// Whether a new file may have lines that were already read for one of the logs that it is named after, its
+    /// `namesakes`, and a denial prevents the comparison. The denial is then reported, and the file gets no entry yet.
     fn waits_for_permission(&mut self, candidate: &Candidate, namesakes: &[usize]) -> bool {
-        let denial = |file: &Candidate| file.open().err().filter(|error| error.kind() == ErrorKind::PermissionDenied);
-        // Only its owner may read a file that is still being compressed.
-        if namesakes.is_empty() || candidate.uncompressed_path().is_some_and(|original| original.exists()) {
+        if namesakes.is_empty() {
             return false;
         }
-        let error = denial(candidate);
+
+        let start = self.sample(candidate, 0).ok();
         // A permission that came during this scan was too late for the comparison with the known files.
-        if error.is_none() && !self.denied.contains(&candidate.id) {
+        let is_denied = |file: &Candidate| self.denied.contains(&file.id) || denial(file).is_some();
+        let is_hidden = is_denied(candidate);
+        // Only its owner may read a file that is still being compressed.
+        if is_hidden && candidate.uncompressed_path().is_some_and(|original| original.exists()) {
             return false;
         }
-        let is_in_doubt = |entry: &Entry| {
+
+        let is_in_doubt = |entry: &&Entry| {
             // An open file is read to its end even after it was compressed and deleted.
             let gives_lines = entry.position.offset > 0 || entry.file.is_some();
-            gives_lines && entry.found.as_ref().is_none_or(|file| denial(file).is_some())
+            if is_hidden {
+                return gives_lines && entry.found.as_ref().is_none_or(is_denied);
+            }
+            // The entry's file may have been copied and truncated, which only its own content would show.
+            let starts_alike = start.as_ref().is_some_and(|start| start.starts_like(&entry.position));
+            starts_alike && entry.found.as_ref().is_some_and(is_denied)
         };
-        let logs: Vec<usize> = namesakes.iter().copied().filter(|log| self.family(*log).any(is_in_doubt)).collect();
-        if logs.is_empty() {
-            return false;
-        }
+        let doubts = namesakes.iter().filter_map(|log| Some((*log, self.family(*log).find(is_in_doubt)?)));
+        let (logs, entries): (Vec<usize>, Vec<&Entry>) = doubts.unzip();
+        let Some(entry) = entries.first() else { return false };
+
+        let of_entry = || Some(format!("{}, so {} waits", denial(entry.found.as_ref()?)?, candidate.path.display()));
+        let failure = denial(candidate).or_else(of_entry);
+        self.failures.extend(failure);
         self.waiting.extend(logs);
-        self.failures.extend(error.map(|error| format!("{}: {error}", candidate.path.display())));
         true
     }
 
@@ -232,6 +243,12 @@ impl Identification<'_> {
             Err(error) => matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::InvalidInput),
         }
     }
+}
+
+/// The failure to report if a file may not be read.
+fn denial(file: &Candidate) -> Option<String> {
+    let error = file.open().err().filter(|error| error.kind() == ErrorKind::PermissionDenied)?;
+    Some(format!("{}: {error}", file.path.display()))
 }
 
 /// The role of a copy of the file of `original`, given the copy's last bytes. Until the original has been read that
