@@ -4,7 +4,6 @@ import argparse
 import binascii
 import os
 import resource
-import subprocess
 import tempfile
 import time
 from pathlib import Path
@@ -14,6 +13,7 @@ import pyarrow
 import pyarrow.parquet
 from bench_scale import Fleet
 from metlog_process import Metlog, until
+from process_cost import compact
 from scale_bucket import LargeBucket
 from stub_store import Object
 from wire import wire_datagram
@@ -36,7 +36,7 @@ def real_warehouse(binary: str) -> dict[str, Object]:
             until("the spans arrive", lambda: metlog.ledger()["received"] == len(spans))
         finally:
             metlog.stop()
-        subprocess.run([binary, "compact", "--config", metlog.config], check=True, capture_output=True)
+        compact(metlog)
         root = Path(folder, "warehouse")
         files = (path for path in root.rglob("*") if path.is_file())
         return {str(path.relative_to(root)): Object(path.read_bytes(), 1, time.time()) for path in files}

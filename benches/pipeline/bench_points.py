@@ -10,13 +10,13 @@ import os
 import random
 import socket
 import struct
-import subprocess
 import time
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
 from metlog_process import free_port, running, until
+from process_cost import compact
 from remote_write import message, varint
 
 INTERVAL = 60
@@ -131,7 +131,7 @@ def cost(binary: str, requests: list[bytes], windows: list[bytes]) -> list[float
         assert metlog.ledger()["rejected"] == 0, metlog.ledger()
         metlog.stop(600)
         originals = size(metlog.folder / "warehouse/metrics")
-        subprocess.run([binary, "compact", "--config", metlog.config], check=True, capture_output=True)
+        compact(metlog)
         return [originals, size(metlog.folder / "warehouse/merged"), sum(os.times()[2:4]) - before]
 
 

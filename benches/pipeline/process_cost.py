@@ -1,11 +1,13 @@
-"""The memory and CPU time of a process together with its descendants."""
+"""The memory and CPU time of a process together with its descendants, and the CPU time of `metlog compact`."""
 
 import contextlib
 import os
+import subprocess
 import time
 from pathlib import Path
 
 from attack import family, status_kib
+from metlog_process import Metlog
 
 
 def mebibytes(pid: int) -> float:
@@ -29,3 +31,10 @@ def cpu_seconds(pid: int) -> float:
             ticks = Path(f"/proc/{member}/stat").read_text().rsplit(")", 1)[1].split()[13:15]
             seconds += sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
     return seconds
+
+
+def compact(metlog: Metlog) -> float:
+    """Runs a complete pass over a server's warehouse, and returns its CPU seconds."""
+    before = sum(os.times()[2:4])
+    subprocess.run([metlog.binary, "compact", "--config", metlog.config], check=True, capture_output=True)
+    return sum(os.times()[2:4]) - before

@@ -9,7 +9,6 @@ import json
 import random
 import signal
 import struct
-import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
@@ -18,7 +17,7 @@ from typing import NamedTuple
 
 from metlog_process import Metlog, all_stored, free_port, running
 from mixin_rules import rule_file
-from process_cost import cpu_seconds
+from process_cost import compact, cpu_seconds
 from remote_write import api, encode_labels, message, prometheus, varint, write
 
 SCRAPE_SECONDS = 30
@@ -161,7 +160,7 @@ def merge_history(metlog: Metlog) -> None:
     """Merges what is stored, and restarts with the default of one object a minute."""
     all_stored(metlog)
     metlog.stop()
-    subprocess.run([metlog.binary, "compact", "--config", metlog.config], check=True, capture_output=True)
+    compact(metlog)
     metlog.config.write_text(metlog.config.read_text().replace('roll_after = "10s"', 'roll_after = "60s"'))
     metlog.start()
 

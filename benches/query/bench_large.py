@@ -14,7 +14,6 @@ import json
 import os
 import random
 import statistics
-import subprocess
 import tempfile
 import time
 import urllib.request
@@ -24,6 +23,7 @@ from pathlib import Path
 import duckdb
 import recipes
 from metlog_process import Metlog, all_stored, free_port
+from process_cost import compact
 
 STEPS = ["opened the basket", "reserved the stock", "charged the card", "wrote the invoice", "booked the parcel"]
 ORDERS_A_REQUEST = 1_000
@@ -133,7 +133,7 @@ def measure(options: argparse.Namespace, bodies: Iterable[tuple[str, str]], quer
                 post(otlp if path == "/v1/traces" else loki, path, body)
             all_stored(metlog)
             metlog.stop()
-            subprocess.run([options.binary, "compact", "--config", metlog.config], check=True, capture_output=True)
+            compact(metlog)
             metlog.start()
             compare(metlog, queries, options.memory)
         finally:

@@ -2,7 +2,7 @@
 """Six searches among a day of log messages, before and after merging, beside ClickHouse and optionally VictoriaLogs.
 
     python3 bench_search.py --binary target/release/metlog [--million 5] [--batch 1000] [--lz4] [--logs DIR]
-        [--victoria-logs FILE]
+        [--victoria-logs FILE] [--against OTHER_BUILD]
 
 Each time is the median of five queries with different constants, so that no cached result helps. The systems take
 turns, and must agree on every count. ClickHouse runs in this process, on a MergeTree table without an index.
@@ -27,10 +27,11 @@ import tempfile
 import time
 import urllib.parse
 from collections.abc import Callable, Iterator
+from typing import NamedTuple
 
 import chdb.session
 from log_search import Query, Row, json_lines, line_sources, logsql, post, size, victoria_logs
-from metlog_process import Metlog, all_stored, free_port, until
+from metlog_process import Metlog, all_stored, free_port, running, until
 from otlp_bench import cpu
 
 COMPARED_ROWS_MAX = 10_000_000
@@ -38,6 +39,8 @@ COMPARED_ROWS_MAX = 10_000_000
 DISK_BYTES_PER_ROW = 150
 DAY_SECONDS = 86_400
 WORDS = ["error", "timeout", "lock", "onnect", "user"]
+# Orders the systems. It is apart from the generator of the data, which must not depend on how many there are.
+TURNS = random.Random(1)
 
 COUNT = "select count(*) as n from messages where "
 QUERIES = {
@@ -65,6 +68,30 @@ TYPED = {
 System = Callable[[Query], list[Row]]
 # Loggers, each with the function that gives its next line.
 Sources = list[tuple[str, Callable[[], str]]]
+
+
+class Build(NamedTuple):
+    """A running build of metlog."""
+
+    metlog: Metlog
+    intake_url: str
+    warehouse: pathlib.Path
+
+    def search(self, query: Query) -> list[Row]:
+        rows: list[Row] = self.metlog.sql(query.sql)
+        return rows
+
+
+@contextlib.contextmanager
+def started(binary: str, has_lz4: bool) -> Iterator[Build]:
+    address = f"127.0.0.1:{free_port()}"
+    settings = {
+        "listener": f'http = "{address}"\n',
+        "parquet": 'compression = "lz4"\n' if has_lz4 else "",
+        "extra": '[warehouse]\ncompactor = "none"\n',
+    }
+    with running(binary, roll="60s", **settings) as metlog:
+        yield Build(metlog, f"http://{address}/api/messages", metlog.folder / "warehouse")
 
 
 @functools.lru_cache(maxsize=1)
@@ -129,6 +156,13 @@ def report(name: str, rows: int, seconds: float, peak: int, stored: int) -> None
     print(f"{name}: {rows / seconds:,.0f} messages per CPU second, peak {peak} MiB, {stored / rows:.1f} bytes each")
 
 
+def finish_intake(metlog: Metlog) -> tuple[float, int]:
+    """Waits until everything is stored, and returns the CPU seconds and the peak in MiB up to then."""
+    until("the last segment is sealed and stored", lambda: not metlog.ledger()["held"], 180)
+    all_stored(metlog)
+    return cpu(metlog.process.pid), peak_mib(metlog.process.pid)
+
+
 def clickhouse(directory: pathlib.Path, warehouse: pathlib.Path) -> System:
     session = chdb.session.Session(str(directory))
     columns = "timestamp DateTime64(6), logger String, payload String, fields Map(String, String)"
@@ -146,7 +180,8 @@ def compare(title: str, systems: dict[str, System], needles: list[dict[str, str]
         for turn, word in enumerate(WORDS):
             constants = {**random.choice(needles), "turn": turn, "word": word}
             query, counts = Query(*(text.format(**constants) for text in template)), {}
-            for system, run in systems.items():
+            # The order changes, since whoever follows a slow system finds the CPU's caches cold.
+            for system, run in TURNS.sample(list(systems.items()), len(systems)):
                 start = time.perf_counter()
                 rows = run(query)
                 seconds[system].append(time.perf_counter() - start)
@@ -181,52 +216,56 @@ def compare_typed(title: str, metlog: Metlog, needles: list[dict[str, str]]) -> 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", required=True)
+    parser.add_argument("--against", metavar="FILE", help="another build, which takes turns with the others")
     parser.add_argument("--million", type=float, default=5)
     parser.add_argument("--batch", type=int, default=1_000, help="messages per request")
     parser.add_argument("--lz4", action="store_true", help="the codec of originals, instead of zstd")
     parser.add_argument("--victoria-logs", metavar="FILE")
     parser.add_argument("--logs", type=pathlib.Path, metavar="DIR", help="take the payloads from its *.log files")
     options = parser.parse_args()
-    rows, port, needles = int(options.million * 1e6), free_port(), []
+    rows, needles = int(options.million * 1e6), []
     has_clickhouse = rows <= COMPARED_ROWS_MAX
-    needed = rows * DISK_BYTES_PER_ROW * (1 + has_clickhouse + bool(options.victoria_logs)) + (1 << 30)
+    other_systems = has_clickhouse + bool(options.victoria_logs) + bool(options.against)
+    needed = rows * DISK_BYTES_PER_ROW * (1 + other_systems) + (1 << 30)
     if shutil.disk_usage(tempfile.gettempdir()).free < needed:
         sys.exit(f"{tempfile.gettempdir()} needs {needed / (1 << 30):.1f} GiB free; set TMPDIR to another directory")
     random.seed(1)
     with contextlib.ExitStack() as stack:
         directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        warehouse, unmerged = directory / "warehouse", '[warehouse]\ncompactor = "none"\n'
-        listener, parquet = f'http = "127.0.0.1:{port}"\n', 'compression = "lz4"\n' if options.lz4 else ""
-        metlog = Metlog(options.binary, directory, unmerged, roll="60s", listener=listener, parquet=parquet)
-        stack.callback(metlog.kill)
-        systems: dict[str, System] = {"metlog": lambda query: metlog.sql(query.sql)}
-        intakes = {"metlog": (f"http://127.0.0.1:{port}/api/messages", metlog.process.pid)}
+        binaries = {"metlog": options.binary, "the other build": options.against}
+        builds = {name: stack.enter_context(started(it, options.lz4)) for name, it in binaries.items() if it}
+        metlog, _, warehouse = builds["metlog"]
+        systems: dict[str, System] = {name: build.search for name, build in builds.items()}
+        intake_urls = [build.intake_url for build in builds.values()]
         if options.victoria_logs:
             peer = stack.enter_context(victoria_logs(options.victoria_logs, directory / "victoria"))
-            intakes["VictoriaLogs"] = (
-                f"{peer.url}/insert/jsonline?_msg_field=payload&_time_field=timestamp&_stream_fields=logger",
-                peer.pid,
+            intake_urls.append(
+                f"{peer.url}/insert/jsonline?_msg_field=payload&_time_field=timestamp&_stream_fields=logger"
             )
             systems["VictoriaLogs"] = lambda query: logsql(peer.url, query.logsql)
+
         for body, needle in batches(rows, options.batch, list(line_sources(options.logs).items())):
             needles.append(needle)
-            for intake, _ in intakes.values():
-                post(intake, body)
-        until("the last segment is sealed and stored", lambda: not metlog.ledger()["held"], 180)
-        all_stored(metlog)
+            for url in TURNS.sample(intake_urls, len(intake_urls)):
+                post(url, body)
+        intakes = {name: finish_intake(build.metlog) for name, build in builds.items()}
         if options.victoria_logs:
             until("VictoriaLogs has all rows", lambda: int(logsql(peer.url, "* | count() n")[0]["n"]) == rows, 120)
             report("VictoriaLogs", rows, cpu(peer.pid), peak_mib(peer.pid), size(directory / "victoria"))
-        intake_seconds, intake_peak = cpu(metlog.process.pid), peak_mib(metlog.process.pid)
-        report("metlog, intake alone", rows, intake_seconds, intake_peak, size(warehouse))
+        for name, (seconds, peak) in intakes.items():
+            report(f"{name}, intake alone", rows, seconds, peak, size(builds[name].warehouse))
+
         if has_clickhouse:
             systems["ClickHouse"] = clickhouse(directory / "clickhouse", warehouse)
             compare("unmerged", systems, needles)
             compare_typed("unmerged", metlog, needles)
-        merge_seconds, merge_peak = compact(metlog)
-        # With default settings, the compactor runs beside the listener.
+
         print()
-        report("metlog, with merging", rows, intake_seconds + merge_seconds, intake_peak + merge_peak, size(warehouse))
+        for name, (seconds, peak) in intakes.items():
+            merge_seconds, merge_peak = compact(builds[name].metlog)
+            stored = size(builds[name].warehouse)
+            # With default settings, the compactor runs beside the listener.
+            report(f"{name}, with merging", rows, seconds + merge_seconds, peak + merge_peak, stored)
         # Workers keep their listings for some seconds.
         time.sleep(6)
         compare("merged", systems, needles)

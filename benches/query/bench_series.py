@@ -1,15 +1,13 @@
 #!/usr/bin/env python3
 """Remote write and PromQL: the same scrapes of web servers go to metlog, Prometheus and VictoriaMetrics, which then
-answer a dashboard's queries in turns. metlog's CPU time includes `metlog compact`."""
+answer a dashboard's queries in turns. metlog's CPU time includes `metlog compact`. `--against` adds another build."""
 
 import argparse
 import contextlib
 import json
-import os
 import random
 import statistics
 import struct
-import subprocess
 import tempfile
 import time
 import urllib.request
@@ -18,8 +16,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from log_search import size
-from metlog_process import all_stored, free_port, running
+from metlog_process import Metlog, all_stored, free_port, running
 from otlp_bench import cpu, peak_mib
+from process_cost import compact
 from remote_write import api, encode_labels, message, prometheus, server, url_of, varint, write
 
 INTERVAL = 15
@@ -89,7 +88,13 @@ def complete_data(name: str, system: System, samples: int) -> Path:
     return snapshot
 
 
+def merge(metlog: Metlog) -> float:
+    all_stored(metlog)
+    return float(compact(metlog))
+
+
 def time_queries(systems: dict[str, System], hosts: int, start: int, end: int) -> None:
+    order = random.Random(1)
     for title, (query, hours) in QUERIES.items():
         seconds: dict[str, list[float]] = {name: [] for name in systems}
         # Each turn has another host and range, so that no cached result helps.
@@ -97,7 +102,8 @@ def time_queries(systems: dict[str, System], hosts: int, start: int, end: int) -
             last = end - 31 * turn
             first = max(start, last - hours * 3600) if hours else start
             steps = {"start": first, "end": last, "step": max(INTERVAL, (last - first) // 500)}
-            for name, system in systems.items():
+            # The order changes, since whoever follows a slow system finds the CPU's caches cold.
+            for name, system in order.sample(list(systems.items()), len(systems)):
                 began = time.perf_counter()
                 data = api(system.url, "query_range", query=query.replace("HOST", str(turn % hosts)), **steps)
                 seconds[name].append(time.perf_counter() - began)
@@ -108,6 +114,7 @@ def time_queries(systems: dict[str, System], hosts: int, start: int, end: int) -
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
+    parser.add_argument("--against")
     parser.add_argument("--hosts", type=int, default=10)
     parser.add_argument("--hours", type=int, default=6)
     parser.add_argument("--prometheus")
@@ -116,10 +123,14 @@ def main() -> None:
     end = (int(time.time()) // 3600 - 1) * 3600
     start = end - options.hours * 3600
     with contextlib.ExitStack() as stack:
-        port, directory = free_port(), Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        settings = {"listener": f'http = "127.0.0.1:{port}"\n', "extra": '[warehouse]\ncompactor = "none"\n'}
-        metlog = stack.enter_context(running(options.binary, roll="10s", **settings))
-        systems = {"metlog": System(metlog.process.pid, port, url_of(metlog), metlog.folder / "warehouse")}
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        builds, systems = {}, {}
+        for name, binary in (("metlog", options.binary), ("the other build", options.against)):
+            if binary:
+                port = free_port()
+                settings = {"listener": f'http = "127.0.0.1:{port}"\n', "extra": '[warehouse]\ncompactor = "none"\n'}
+                metlog = builds[name] = stack.enter_context(running(binary, roll="10s", **settings))
+                systems[name] = System(metlog.process.pid, port, url_of(metlog), metlog.folder / "warehouse")
         if options.prometheus:
             flags = ["--web.enable-remote-write-receiver", "--web.enable-admin-api"]
             peer = stack.enter_context(prometheus(options.prometheus, directory, {}, *flags))
@@ -128,22 +139,21 @@ def main() -> None:
             command = [options.victoria_metrics, f"-storageDataPath={directory}/victoria", "-search.disableCache"]
             peer = stack.enter_context(server(command, "-httpListenAddr", "/health"))
             systems["VictoriaMetrics"] = System(peer.pid, peer.port, peer.url, directory / "victoria")
+
         samples = 0
         for request, count in scrapes(options.hosts, start, end):
             samples += count
             for system in systems.values():
                 write(system.port, request)
         for step in ("force_flush", "force_merge") if options.victoria_metrics else ():
-            urllib.request.urlopen(f"{systems['VictoriaMetrics'].url}/internal/{step}").close()
-        all_stored(metlog)
-        before = sum(os.times()[2:4])
-        subprocess.run([options.binary, "compact", "--config", metlog.config], check=True, capture_output=True)
-        merging = sum(os.times()[2:4]) - before
-        print(
-            f"{samples:,} samples of {options.hosts} hosts in {options.hours} hours; merging took {merging:.1f} CPU s"
-        )
+            urllib.request.urlopen(f"{systems['VictoriaMetrics'].url}/internal/{step}", b"").close()
+
+        merging = {name: merge(metlog) for name, metlog in builds.items()}
+        print(f"{samples:,} samples of {options.hosts} hosts in {options.hours} hours")
+        for name, seconds in merging.items():
+            print(f"{name}: merging took {seconds:.1f} CPU s")
         for name, system in systems.items():
-            rate = samples / (cpu(system.pid) + (merging if name == "metlog" else 0))
+            rate = samples / (cpu(system.pid) + merging.get(name, 0))
             peak = peak_mib(system.pid)
             stored = size(complete_data(name, system, samples)) / samples
             print(f"{name}: {rate:,.0f} per CPU second, {stored:.2f} bytes each, peak {peak:.0f} MiB")

@@ -4,16 +4,15 @@ PromQL, Graphite and the Metrics page. With `--against`, another build gets the 
 
 import argparse
 import json
-import os
 import random
 import socket
 import statistics
-import subprocess
 import time
 import urllib.parse
 from collections.abc import Callable, Iterator
 
 from metlog_process import Metlog, free_port, running, until
+from process_cost import compact
 from remote_write import api, url_of
 
 INTERVAL = 60
@@ -77,9 +76,7 @@ def measure(binary: str, hosts: int, start: int, end: int) -> None:
         until("the lines are received", lambda: metlog.ledger()["received"] == rows, 600)
         metlog.stop(600)
 
-        before = sum(os.times()[2:4])
-        subprocess.run([binary, "compact", "--config", metlog.config], check=True, capture_output=True)
-        merging = sum(os.times()[2:4]) - before
+        merging = compact(metlog)
         # A merged object is either a copy, or has replaced its originals.
         stored = sum(file.stat().st_size for file in metlog.folder.glob("warehouse/**/metlog.merged-*.parquet")) / rows
         print(f"{binary}: {hosts * len(TAGS):,} series; {stored:.2f} bytes a row; merging took {merging:.1f} CPU s")

@@ -15,7 +15,6 @@ import json
 import random
 import re
 import statistics
-import subprocess
 import tempfile
 import time
 import urllib.parse
@@ -24,7 +23,7 @@ from collections.abc import Iterator
 
 from log_search import LINES, NOUNS, Row, generated_line, post
 from metlog_process import Metlog, all_stored, free_port
-from process_cost import cpu_seconds
+from process_cost import compact, cpu_seconds
 
 TEAM = "service0"
 SERVICES = [f"service{number}" for number in range(20)]
@@ -131,7 +130,7 @@ def main() -> None:
             for body in batches(int(options.million * 1e6), parts, start, counts):
                 post(f"http://127.0.0.1:{port}/api/messages", body)
             all_stored(metlog)
-            subprocess.run([options.binary, "compact", "--config", metlog.config], check=True, capture_output=True)
+            compact(metlog)
             metlog.stop()
             metlog.start()
             search(metlog, "all", "warming", start)

@@ -75,9 +75,9 @@ cargo xtask bench [--binary FILE] [--million N] [--turns N] tables
 cargo xtask bench [--binary FILE] [--fluent-bit FILE] host
                                              a listener idle, under a steady load, and flooded in 64 MiB; needs root
 cargo xtask bench [--binary FILE] stalls     delays of intake at 300,000 messages a second with 100,000 series
-cargo xtask bench [--binary FILE] [--million N] [--batch N] [--lz4] [--logs DIR] [--victoria-logs FILE] search
+cargo xtask bench [--binary FILE] [--against FILE] [--million N] [--batch N] [--lz4] [--logs DIR] [--victoria-logs FILE] search
                                              six searches in a day of logs, beside ClickHouse and VictoriaLogs
-cargo xtask bench [--binary FILE] [--hosts N] [--hours N] [--prometheus FILE] [--victoria-metrics FILE] series
+cargo xtask bench [--binary FILE] [--against FILE] [--hosts N] [--hours N] [--prometheus FILE] [--victoria-metrics FILE] series
                                              remote write and PromQL, beside Prometheus and VictoriaMetrics
 cargo xtask bench [--binary FILE] [--against FILE] [--hosts N] [--hours N] tags
                                              tagged statsd series through PromQL, Graphite and a page, beside another build

@@ -2,7 +2,7 @@
  * What a call costs, beside hot-shots and statsd-client: time of the caller, and time of the processor that the whole
  * process took for it, which is what counts, since a client may put its work off.
  *
- *     npm install --no-save --omit=optional hot-shots@17.1.1 statsd-client@0.4.7
+ *     npm install --no-save --omit=optional hot-shots@18.0.0 statsd-client@0.4.7
  *     node benchmarks/cost.mjs [TURNS] [FOLDER with node_modules of those two]
  *
  * Every client runs in a process of its own, one after the other, in turns; the table has the medians. Calls come in bursts of
