@@ -144,7 +144,7 @@ fn passing_fields(maps: &ArrayRef, test: &FieldTest) -> Result<ArrayRef> {
 /// `field_value(fields, name)`: the value of the field with a short name.
 pub(super) fn field_value() -> ScalarUDF {
     let check = |call: &ReturnFieldArgs| named_values(&without_rows(call)[0], call.scalar_arguments[1]).map(drop);
-    simple::with_check(fields::VALUE_BY_NAME, 2, DataType::Utf8, check, |arguments| match arguments[0].is_empty() {
+    simple::lookup(fields::VALUE_BY_NAME, check, |arguments| match arguments[0].is_empty() {
         true => Ok(new_empty_array(&DataType::Utf8)),
         false => named_values(&arguments[0], Some(&ScalarValue::try_from_array(&arguments[1], 0)?)),
     })

@@ -6,8 +6,8 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::logical_expr::{
-    ColumnarValue, Documentation, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    TypeSignature, Volatility,
+    ColumnarValue, Documentation, Expr, ExpressionPlacement, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
+    ScalarUDFImpl, Signature, TypeSignature, Volatility,
 };
 use std::fmt::{Debug, Formatter};
 use std::hash::{Hash, Hasher};
@@ -66,6 +66,13 @@ pub(super) fn costly(
     Simple { check, is_costly: true, ..Simple::new(name, takes, returns, Box::new(evaluate)) }.into()
 }
 
+/// Builds a *lookup*: a function that takes one text from a map by a constant, and cannot fail on a row. Like
+/// `map['key']`, it moves down into the scan, so that no later step carries whole maps.
+pub(super) fn lookup(name: &'static str, check: Check, evaluate: Evaluate) -> ScalarUDF {
+    let signature = Signature::any(2, Volatility::Immutable);
+    Simple { check, is_lookup: true, ..Simple::new(name, signature, DataType::Utf8, Box::new(evaluate)) }.into()
+}
+
 /// Builds a function of one argument that does not show in column names: `count(DISTINCT f(x))` is named like
 /// `count(DISTINCT x)`.
 ///
@@ -107,12 +114,13 @@ struct Simple {
     returns: DataType,
     check: Check,
     is_costly: bool,
+    is_lookup: bool,
     evaluate: Box<EvaluateClosure>,
 }
 
 impl Simple {
     fn new(name: &'static str, signature: Signature, returns: DataType, evaluate: Box<EvaluateClosure>) -> Simple {
-        Simple { name, signature, returns, check: |_| Ok(()), is_costly: false, evaluate }
+        Simple { name, signature, returns, check: |_| Ok(()), is_costly: false, is_lookup: false, evaluate }
     }
 }
 
@@ -159,6 +167,15 @@ impl ScalarUDFImpl for Simple {
     fn return_field_from_args(&self, call: ReturnFieldArgs) -> Result<FieldRef> {
         (self.check)(&call)?;
         Ok(Arc::new(Field::new(self.name, self.returns.clone(), true)))
+    }
+
+    fn placement(&self, arguments: &[ExpressionPlacement]) -> ExpressionPlacement {
+        match arguments {
+            [ExpressionPlacement::Column, ExpressionPlacement::Literal] if self.is_lookup => {
+                ExpressionPlacement::MoveTowardsLeafNodes
+            }
+            _ => ExpressionPlacement::KeepInPlace,
+        }
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {

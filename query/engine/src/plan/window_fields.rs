@@ -6,7 +6,7 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Window, ident};
+use datafusion::logical_expr::{Expr, ExpressionPlacement, LogicalPlan, Projection, Window, ident};
 use std::sync::Arc;
 
 pub(crate) fn extract(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
@@ -52,12 +52,14 @@ fn column_name(field: usize) -> String {
     format!("__window_field_{field}")
 }
 
-/// Replaces each `column['key']` over `rows` with a reference to an extracted column, and adds new fields to `fields`.
+/// Replaces each lookup over `rows`, such as `column['key']`, with a reference to an extracted column, and adds new
+/// fields to `fields`.
 fn with_columns(function: Expr, rows: &DFSchema, fields: &mut Vec<Expr>) -> Result<Expr> {
     let is_of_rows = |column: &Column| rows.has_column(column);
     let replaced = function.rewrite_down(|expr| {
-        let is_field = matches!(&expr, Expr::ScalarFunction(call) if call.name() == "get_field"
-            && matches!(&call.args[..], [Expr::Column(map), Expr::Literal(..)] if is_of_rows(map)));
+        let is_field = expr.placement() == ExpressionPlacement::MoveTowardsLeafNodes
+            && matches!(&expr, Expr::ScalarFunction(call)
+                if matches!(&call.args[..], [Expr::Column(map), Expr::Literal(..)] if is_of_rows(map)));
         if !is_field {
             return Ok(Transformed::no(expr));
         }

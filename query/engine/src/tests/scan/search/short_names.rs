@@ -113,8 +113,30 @@ async fn compare(engine: &Engine, cases: &[Case], stage: &str) {
     }
 }
 
+/// Reads each row's value of some short names in a projection, a group's key, a window and a join.
+async fn compare_values(engine: &Engine, all: &[Fields], stage: &str) {
+    for name in ["route", "n", "absent"] {
+        let value = |row: usize| {
+            let named = all[row].iter().filter(|(key, _)| key.rsplit('.').next() == Some(name));
+            named.min_by_key(|(key, _)| (key.len(), key)).map(|(_, value)| value)
+        };
+        let expected = Value::from_iter((0..ROWS).step_by(3).map(|row| json!({ "pid": row, "v": value(row) })));
+
+        let read = format!("field_value(fields, '{name}')");
+        for sql in [
+            format!("select pid, {read} as v from messages where pid % 3 = 0"),
+            format!("select max(pid) as pid, {read} as v from messages where pid % 3 = 0 group by pid, 2"),
+            format!("select pid, min({read}) over (partition by pid) as v from messages where pid % 3 = 0"),
+            format!("select pid, {read} as v from messages join (select 3 * pid as pid from messages) using (pid)"),
+        ] {
+            let found = ask(engine, &format!("{sql} order by 1")).await.unwrap();
+            assert!(found == expected, "{stage}: {sql}");
+        }
+    }
+}
+
 #[tokio::test]
-async fn random_searches_find_the_rows_of_a_plain_model() {
+async fn random_searches_and_values_equal_those_of_a_plain_model() {
     let mut random = Queries(TestRng::from_seed(RngAlgorithm::ChaCha, &[11; 32]));
     let all = generated(&mut random);
     let cases = Vec::from_iter((0..random_cases(16, 300)).map(|_| a_search(&mut random, &all)));
@@ -124,18 +146,22 @@ async fn random_searches_find_the_rows_of_a_plain_model() {
         assert!(filter.select(&rows, crate::service::rules()).unwrap() == expected.clone().into(), "live: {typed}");
     }
 
+    let check = async |engine: Engine, stage: &str| {
+        compare(&engine, &cases, stage).await;
+        compare_values(&engine, &all, stage).await;
+    };
     let store = FakeStore::new(Arc::default());
-    compare(&store.engine(Config::default(), Some(FakeHot::new(1, vec![rows.clone()]))), &cases, "hot").await;
+    check(store.engine(Config::default(), Some(FakeHot::new(1, vec![rows.clone()]))), "hot").await;
     put(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &rows).await;
-    compare(&store.engine(Config::default(), None), &cases, "without an index").await;
+    check(store.engine(Config::default(), None), "without an index").await;
 
     let store = FakeStore::new(Arc::default());
     for (segment, places) in (0..).zip([0..ROWS / 2, ROWS / 2..ROWS]) {
         store_segment(&store, "b", segment, vec![(Table::Messages, batch(&all, places))]).await;
     }
-    compare(&store.engine(Config::default(), None), &cases, "stored").await;
+    check(store.engine(Config::default(), None), "stored").await;
     compact(&store, 0, None).await;
-    compare(&store.engine(Config::default(), None), &cases, "merged").await;
+    check(store.engine(Config::default(), None), "merged").await;
 }
 
 #[tokio::test]
@@ -176,6 +202,10 @@ async fn a_short_name_is_answered_without_reading_a_page() {
         let found = scan(&engine, &format!("select 1 from messages where {}", filter.to_sql())).await.0;
         assert_eq!(found, filter.select(&rows, crate::service::rules()).unwrap().true_count(), "{typed}");
     }
+
+    let sql = "select field_value(fields, 'namespace') as space, count(distinct field_value(fields, 'ms')) as n \
+               from messages group by 1 order by 1";
+    assert_eq!(ask(&engine, sql).await, Ok(json!([{"space": "mail", "n": 160}, {"space": "shop", "n": 160}])));
 
     // Tallies are used only for many objects. The added ones have no row of this namespace.
     add_small_objects(&store, Table::Messages, &rows.slice(1, 1)).await;
