@@ -72,6 +72,14 @@ impl Lane {
         if self == System { cores().min(SYSTEM_STAGES_MAX) } else { 1 }
     }
 
+    /// How far the lane's stages lower their priority.
+    ///
+    /// metlog's compactor yields to other work, and here that would be the other tests, which leave it almost no CPU
+    /// time. At the lowest priority, no process can yield any further, so all get the same share.
+    pub(crate) fn niceness(self) -> u8 {
+        if self == System { 19 } else { 0 }
+    }
+
     /// The cores that each of the lane's running stages has for its tests.
     pub(crate) fn cores_per_stage(self) -> usize {
         cores() / self.width()

@@ -46,8 +46,9 @@ impl Job {
 
     /// Starts xtask again, for [`run_with_limit`], through `/proc`: Cargo may have replaced the program's file.
     fn command(&self) -> Command {
-        let mut command = Command::new("/proc/self/exe");
-        command.args(["stage", self.stage.name]);
+        let mut command = Command::new("nice");
+        command.arg("-n").arg(self.stage.lane.niceness().to_string());
+        command.arg(format!("/proc/{}/exe", std::process::id())).args(["stage", self.stage.name]);
         if self.stage.needs_binary() {
             command.arg("--binary").arg(self.build.binary());
         }
