@@ -127,7 +127,7 @@ async fn compare_values(engine: &Engine, all: &[Fields], stage: &str) {
             format!("select pid, {read} as v from messages where pid % 3 = 0"),
             format!("select max(pid) as pid, {read} as v from messages where pid % 3 = 0 group by pid, 2"),
             format!("select pid, min({read}) over (partition by pid) as v from messages where pid % 3 = 0"),
-            format!("select pid, {read} as v from messages join (select 3 * pid as pid from messages) using (pid)"),
+            format!("select pid, {read} as v from messages join (select 3 * pid as pid from messages) t using (pid)"),
         ] {
             let found = ask(engine, &format!("{sql} order by 1")).await.unwrap();
             assert!(found == expected, "{stage}: {sql}");
