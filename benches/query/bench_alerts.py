@@ -15,7 +15,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from metlog_process import Metlog, all_stored, free_port, running
+from builds import start_builds
+from metlog_process import Metlog, all_stored
 from mixin_rules import rule_file
 from process_cost import compact, cpu_seconds
 from remote_write import api, encode_labels, message, prometheus, varint, write
@@ -196,15 +197,9 @@ def main() -> None:
         # Prometheus would otherwise merge the history while it is measured.
         flags = ["--web.enable-remote-write-receiver", "--storage.tsdb.min-block-duration=1d"]
         peer = stack.enter_context(prometheus(options.prometheus, directory, configuration, *flags))
-        builds = {}
-        ports = [peer.port]
-        for name, binary in (("metlog", options.binary), ("the other build", options.against)):
-            if binary:
-                ports.append(free_port())
-                listener = f'http = "127.0.0.1:{ports[-1]}"\n'
-                extra = f'[warehouse]\ncompactor = "none"\n[web]\nreports = "{folder}"\n'
-                builds[name] = stack.enter_context(running(binary, roll="10s", listener=listener, extra=extra))
-        feed = Feed(ports, options.hosts, options.hours)
+        started = start_builds(stack, options, roll="10s", extra=f'[web]\nreports = "{folder}"\n')
+        builds = {name: build.metlog for name, build in started.items()}
+        feed = Feed([peer.port, *(build.port for build in started.values())], options.hosts, options.hours)
         feed.catch_up()
         for metlog in builds.values():
             merge_history(metlog)

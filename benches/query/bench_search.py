@@ -27,11 +27,11 @@ import tempfile
 import time
 import urllib.parse
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
 
 import chdb.session
+from builds import start_builds
 from log_search import Query, Row, json_lines, line_sources, logsql, post, size, victoria_logs
-from metlog_process import Metlog, all_stored, free_port, running, until
+from metlog_process import Metlog, all_stored, until
 from otlp_bench import cpu
 
 COMPARED_ROWS_MAX = 10_000_000
@@ -70,28 +70,8 @@ System = Callable[[Query], list[Row]]
 Sources = list[tuple[str, Callable[[], str]]]
 
 
-class Build(NamedTuple):
-    """A running build of metlog."""
-
-    metlog: Metlog
-    intake_url: str
-    warehouse: pathlib.Path
-
-    def search(self, query: Query) -> list[Row]:
-        rows: list[Row] = self.metlog.sql(query.sql)
-        return rows
-
-
-@contextlib.contextmanager
-def started(binary: str, has_lz4: bool) -> Iterator[Build]:
-    address = f"127.0.0.1:{free_port()}"
-    settings = {
-        "listener": f'http = "{address}"\n',
-        "parquet": 'compression = "lz4"\n' if has_lz4 else "",
-        "extra": '[warehouse]\ncompactor = "none"\n',
-    }
-    with running(binary, roll="60s", **settings) as metlog:
-        yield Build(metlog, f"http://{address}/api/messages", metlog.folder / "warehouse")
+def searcher(metlog: Metlog) -> System:
+    return lambda query: metlog.sql(query.sql)
 
 
 @functools.lru_cache(maxsize=1)
@@ -232,11 +212,12 @@ def main() -> None:
     random.seed(1)
     with contextlib.ExitStack() as stack:
         directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        binaries = {"metlog": options.binary, "the other build": options.against}
-        builds = {name: stack.enter_context(started(it, options.lz4)) for name, it in binaries.items() if it}
-        metlog, _, warehouse = builds["metlog"]
-        systems: dict[str, System] = {name: build.search for name, build in builds.items()}
-        intake_urls = [build.intake_url for build in builds.values()]
+        builds = start_builds(stack, options, roll="60s", parquet='compression = "lz4"\n' if options.lz4 else "")
+        metlog = builds["metlog"].metlog
+        warehouses = {name: build.metlog.folder / "warehouse" for name, build in builds.items()}
+        warehouse = warehouses["metlog"]
+        systems = {name: searcher(build.metlog) for name, build in builds.items()}
+        intake_urls = [f"http://127.0.0.1:{build.port}/api/messages" for build in builds.values()]
         if options.victoria_logs:
             peer = stack.enter_context(victoria_logs(options.victoria_logs, directory / "victoria"))
             intake_urls.append(
@@ -253,7 +234,7 @@ def main() -> None:
             until("VictoriaLogs has all rows", lambda: int(logsql(peer.url, "* | count() n")[0]["n"]) == rows, 120)
             report("VictoriaLogs", rows, cpu(peer.pid), peak_mib(peer.pid), size(directory / "victoria"))
         for name, (seconds, peak) in intakes.items():
-            report(f"{name}, intake alone", rows, seconds, peak, size(builds[name].warehouse))
+            report(f"{name}, intake alone", rows, seconds, peak, size(warehouses[name]))
 
         if has_clickhouse:
             systems["ClickHouse"] = clickhouse(directory / "clickhouse", warehouse)
@@ -263,7 +244,7 @@ def main() -> None:
         print()
         for name, (seconds, peak) in intakes.items():
             merge_seconds, merge_peak = compact(builds[name].metlog)
-            stored = size(builds[name].warehouse)
+            stored = size(warehouses[name])
             # With default settings, the compactor runs beside the listener.
             report(f"{name}, with merging", rows, seconds + merge_seconds, peak + merge_peak, stored)
         # Workers keep their listings for some seconds.

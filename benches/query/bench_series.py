@@ -15,8 +15,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from builds import start_builds
 from log_search import size
-from metlog_process import Metlog, all_stored, free_port, running
+from metlog_process import Metlog, all_stored
 from otlp_bench import cpu, peak_mib
 from process_cost import compact
 from remote_write import api, encode_labels, message, prometheus, server, url_of, varint, write
@@ -124,13 +125,11 @@ def main() -> None:
     start = end - options.hours * 3600
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        builds, systems = {}, {}
-        for name, binary in (("metlog", options.binary), ("the other build", options.against)):
-            if binary:
-                port = free_port()
-                settings = {"listener": f'http = "127.0.0.1:{port}"\n', "extra": '[warehouse]\ncompactor = "none"\n'}
-                metlog = builds[name] = stack.enter_context(running(binary, roll="10s", **settings))
-                systems[name] = System(metlog.process.pid, port, url_of(metlog), metlog.folder / "warehouse")
+        builds = start_builds(stack, options, roll="10s")
+        systems = {
+            name: System(metlog.process.pid, port, url_of(metlog), metlog.folder / "warehouse")
+            for name, (metlog, port) in builds.items()
+        }
         if options.prometheus:
             flags = ["--web.enable-remote-write-receiver", "--web.enable-admin-api"]
             peer = stack.enter_context(prometheus(options.prometheus, directory, {}, *flags))
@@ -148,7 +147,7 @@ def main() -> None:
         for step in ("force_flush", "force_merge") if options.victoria_metrics else ():
             urllib.request.urlopen(f"{systems['VictoriaMetrics'].url}/internal/{step}", b"").close()
 
-        merging = {name: merge(metlog) for name, metlog in builds.items()}
+        merging = {name: merge(build.metlog) for name, build in builds.items()}
         print(f"{samples:,} samples of {options.hosts} hosts in {options.hours} hours")
         for name, seconds in merging.items():
             print(f"{name}: merging took {seconds:.1f} CPU s")
