@@ -245,6 +245,33 @@ def test_the_copies_of_an_unreadable_file_are_read_once(
     assert payloads(metlog) == expected
 
 
+def test_a_half_written_archive_of_an_unreadable_file_is_read_once(start_metlog, tmp_path):
+    log = tmp_path / "logs/app.log"
+    log.parent.mkdir()
+    append(log, "a")
+    metlog = start_metlog(extra=f'[[listener.files]]\npaths = ["{log}*"]\n', before_exec=obey_permissions)
+    wait_for(metlog, "a")
+    metlog.stop()
+
+    later = [f"later {number}" for number in range(2_000)]
+    append(log, *later)
+    logrotate(tmp_path, log, "copytruncate")
+    copy, archive = log.with_name("app.log.1"), log.with_name("app.log.1.gz")
+    compressed = gzip.compress(copy.read_bytes())
+    archive.write_bytes(compressed[: len(compressed) // 2])
+    log.chmod(0)
+    metlog.start()
+    until("the denial is reported", lambda: is_denied(metlog))
+
+    archive.write_bytes(compressed)
+    copy.unlink()
+    log.chmod(0o644)
+    append(log, "z")
+    expected = sorted(["a", *later, "z"])
+    until("all lines arrive", lambda: set(expected) <= set(payloads(metlog)))
+    assert payloads(metlog) == expected
+
+
 @pytest.mark.parametrize("pattern", ["*/*.log", "**/*.log", "*/app.log", "app/*.log"])
 def test_start_at_the_end_waits_for_a_closed_directory(start_metlog, tmp_path, pattern):
     log = tmp_path / "app/app.log"
