@@ -136,7 +136,12 @@ impl ScalarUDFImpl for Guarded {
     }
 
     fn placement(&self, arguments: &[ExpressionPlacement]) -> ExpressionPlacement {
-        self.inner.inner().placement(arguments)
+        match self.name() {
+            // DataFusion also moves a call below an outer join, whose unmatched rows then get null as the result.
+            // That is right only for a function that returns null for null.
+            "json_contains" => ExpressionPlacement::KeepInPlace,
+            _ => self.inner.inner().placement(arguments),
+        }
     }
 
     fn struct_field_mapping(&self, literals: &[Option<ScalarValue>]) -> Option<StructFieldMapping> {
