@@ -124,11 +124,12 @@ impl Losses {
                 continue;
             }
             let history = seen.record.kinds.entry(kind.name().to_owned()).or_default();
+            let is_new_run = !is_recent(history.last_at, now);
             let has_grown = history.update(total, now);
             let run = history.run();
             ledger.recent_losses.insert(kind.name().to_owned(), run);
             if kind == Kind::NoRoom && has_grown {
-                self.report_lack_of_room(&mut seen);
+                self.report_lack_of_room(&mut seen, is_new_run);
             } else if kind == Kind::NoRoom && now - run.last_at >= ROOM_IS_BACK_AFTER {
                 seen.lack_of_room.end("metrics have had room for five minutes");
             }
@@ -171,10 +172,14 @@ impl Losses {
         }
     }
 
-    fn report_lack_of_room(&self, seen: &mut Seen) {
+    fn report_lack_of_room(&self, seen: &mut Seen, is_new_run: bool) {
         let mut causes = self.pipeline.active.explain_lack_of_room();
         causes.extend(self.prometheus.explain_lack_of_room());
-        seen.record.no_room_cause = causes.join("; ");
+
+        // Values that are refused just after a snapshot are explained with it, but counted only in the next one.
+        if is_new_run || !causes.is_empty() {
+            seen.record.no_room_cause = causes.join("; ");
+        }
         seen.lack_of_room.fail(no_room_warning(&seen.record.no_room_cause));
     }
 }
